@@ -548,6 +548,9 @@ async fn serve(
     };
     second_site::forbid_creation(&settings, args.join)?;
     let node = Node::start(settings, start, say.clone())?;
+    if let Some(name_server) = &name_server {
+        standalone::accept_members(name_server, &node);
+    }
     if let Some(copied) = line.and_then(|line| line.copied) {
         tokio::spawn(second_site::add_further_sets(Arc::downgrade(&node), copied));
     }

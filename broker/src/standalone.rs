@@ -1,6 +1,8 @@
 //! The name server inside the broker's process, for `--standalone` and `--cluster`.
 
+use std::future::ready;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raftmq_broker::config::Notes;
@@ -8,6 +10,7 @@ use raftmq_broker::node::cluster::ClusterLine;
 use raftmq_broker::node::{Node, NodeSettings, SetSettings};
 use raftmq_broker::replica::remoting_client;
 use raftmq_broker::{BrokerError, Config};
+use raftmq_broker_core::access::protected_mode::{accept_registered, configured_machines};
 use raftmq_namesrv::{ClusterUsers, NameServer, NamesrvConfig};
 use raftmq_remoting::settings_text::host_and_port;
 use raftmq_remoting::tls::{ClientCertificates, TlsMode};
@@ -171,8 +174,23 @@ pub async fn start_name_server(
             client: remoting_client(broker, true)?,
         });
     }
+    config.protected_mode = broker.protected_mode;
+    let client = remoting_client(broker, false)?;
     let started = NameServer::start_with_users(config, users).await;
-    started.map_err(|e| BrokerError::NameServer(format!("{e}. If one runs already, {without}")))
+    let name_server = started
+        .map_err(|e| BrokerError::NameServer(format!("{e}. If one runs already, {without}")))?;
+    let (machines, name_servers) = (configured_machines(broker), broker.name_servers());
+    let accepted = name_server.accepted();
+    accepted.add_machines(move || ready(machines.clone()));
+    accept_registered(accepted, client, move || name_servers.clone());
+    Ok(name_server)
+}
+
+/// Lets the members of this process's sets register, also those that have joined later and are in no setting.
+pub fn accept_members(name_server: &NameServer, node: &Arc<Node>) {
+    let node = Arc::downgrade(node);
+    let members = move || ready(node.upgrade().map_or_else(Vec::new, |node| node.machines()));
+    name_server.accepted().add_machines(members);
 }
 
 /// Starts the name server of a standby whose settings name others. The standby can copy without it, so a failure is only logged.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use raftmq_remoting::tls::{ServerTls, TlsEntrance, TlsMode, TlsOptions};
 use raftmq_remoting::{Server, ServerOptions};
+use raftmq_server::protected_mode::AcceptedAddresses;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::NamesrvConfig;
@@ -22,6 +23,7 @@ pub struct NameServer {
     eviction: AbortOnDropHandle<()>,
     warm_up: AbortOnDropHandle<()>,
     freezes: AbortOnDropHandle<()>,
+    unknown_addresses: AbortOnDropHandle<()>,
     users: Option<AbortOnDropHandle<()>>,
 }
 
@@ -74,6 +76,8 @@ impl NameServer {
             let users = users.map(|users| {
                 AbortOnDropHandle::new(tokio::spawn(handler.clone().serve_users(users)))
             });
+            let unknown_addresses =
+                AbortOnDropHandle::new(tokio::spawn(handler.clone().serve_unknown()));
             let options = ServerOptions {
                 idle,
                 ..ServerOptions::new(bind)
@@ -87,6 +91,7 @@ impl NameServer {
             Ok(Self {
                 warm_up,
                 users,
+                unknown_addresses,
                 freezes: AbortOnDropHandle::new(tokio::spawn(handler.clone().watch_freezes())),
                 server,
                 handler,
@@ -102,6 +107,11 @@ impl NameServer {
     /// The registered brokers and topics.
     pub fn routes(&self) -> &RouteTable {
         self.handler.routes()
+    }
+
+    /// The addresses from which it takes changes without a user. The broker in this process adds the machines of its cluster.
+    pub fn accepted(&self) -> &AcceptedAddresses {
+        &self.handler.accepted
     }
 
     /// While the machine is sick, clients are disconnected between their requests, so that they use another name server. Call it regularly.
@@ -121,6 +131,7 @@ impl NameServer {
             self.eviction.abort();
             self.warm_up.abort();
             self.freezes.abort();
+            self.unknown_addresses.abort();
             drop(self.users);
             self.server.shutdown().await;
             let handler = self.handler;

@@ -2,7 +2,7 @@
 //!
 //! [`settings`] makes a struct of a table of settings and [`arguments`] reads those of a command line; [`account`] is a user in a settings
 //! file. [`limits`] knows how many files and how much memory the process may have. [`logging`] writes the log.
-//! [`signals`] says when to stop, and [`allocator`] sets the allocator of the program.
+//! [`protected_mode`] knows whom a server without users accepts. [`signals`] says when to stop, and [`allocator`] sets the allocator of the program.
 
 pub mod account;
 pub mod allocator;
@@ -12,6 +12,7 @@ pub mod limits;
 mod log_values;
 pub mod logging;
 pub mod pauses;
+pub mod protected_mode;
 pub mod settings;
 pub mod signals;
 

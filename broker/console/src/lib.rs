@@ -60,6 +60,7 @@ use hyper::body::Incoming;
 use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
 use raftmq_broker_core::access::audit::shortened;
+use raftmq_broker_core::access::protected_mode::refusal;
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
 use raftmq_broker_core::forward::siblings::Siblings;
@@ -336,6 +337,7 @@ impl Console {
     ) -> Result<Reply, Problem> {
         let (head, body) = request.into_parts();
         guard::check(&self.names, &head.method, &head.headers)?;
+        self.check_address(from.ip()).await?;
         let path = head.uri.path();
         let Some(path) = path.strip_prefix(routes::BASE) else {
             return files::serve(self, &head.method, path, &head.headers).await;
@@ -392,6 +394,17 @@ impl Console {
             self.copies.forget();
         }
         served
+    }
+
+    /// Applies `protectedMode`, unless everybody has to log in with a password.
+    async fn check_address(&self, from: IpAddr) -> Result<(), Problem> {
+        let own = self.own.doors().into_iter().next();
+        match own.filter(|_| !self.authenticates()) {
+            Some(own) if own.access.refuses_address(from).await => {
+                Err(Problem::forbidden(refusal(from)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks that there is a user where one is needed.

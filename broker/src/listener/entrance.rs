@@ -11,13 +11,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use raftmq_broker_core::access::Access;
 use raftmq_broker_core::config::Networks;
 use raftmq_broker_core::set::BrokerSet;
 use raftmq_broker_core::set::quotas::Connected;
@@ -27,7 +28,8 @@ use raftmq_raft::PeerStream;
 use raftmq_remoting::logging::LogLimit;
 use raftmq_remoting::server::{self, Adopter};
 use raftmq_remoting::stream::{ResetOnDeath, Stream};
-use raftmq_remoting::tls::{HANDSHAKE, ServerTls, TlsMode, client_name};
+use raftmq_remoting::tls::{ClientCertificates, HANDSHAKE, ServerTls, TlsMode, client_name};
+use raftmq_server::protected_mode::refusal;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
@@ -36,6 +38,7 @@ use tokio::time::timeout;
 use super::authority::CorrectedAuthority;
 use super::delegate::{delegate_read, delegate_write};
 use super::proxy_protocol::{self, ProxyHeader};
+use super::refused_grpc;
 
 /// The first byte of HTTP/2: `PRI * HTTP/2.0`.
 const HTTP2: u8 = b'P';
@@ -58,7 +61,9 @@ pub struct Entrance {
     idle: Duration,
     places: Arc<Semaphore>,
     set: Arc<BrokerSet>,
+    access: Arc<Access>,
     relayed: Arc<OnceLock<Adopter>>,
+    refused: Arc<OnceLock<Adopter>>,
 }
 
 /// The kind of port that has accepted a connection.
@@ -76,6 +81,8 @@ pub(super) struct Arrival {
     pub tcp: TcpStream,
     /// The client's address.
     pub addr: SocketAddr,
+    /// The client's address as an untrusted broker or `mqproxy` states it. It counts only against the client.
+    stated: Option<SocketAddr>,
     first: u8,
     /// Another broker has passed it on from an external port.
     is_relayed: bool,
@@ -115,6 +122,7 @@ impl Entrance {
         grpc: mpsc::Sender<GrpcConnection>,
         tls: Option<ServerTls>,
         set: Arc<BrokerSet>,
+        access: Arc<Access>,
     ) -> Self {
         let config = set.config();
         Self {
@@ -126,13 +134,20 @@ impl Entrance {
             idle: Duration::from_secs(config.channel_idle_s),
             places: Arc::new(Semaphore::new(MAX_ENTERING)),
             set,
+            access,
             relayed: Arc::default(),
+            refused: Arc::default(),
         }
     }
 
     /// Says, once, who serves the connections that other brokers pass on from their external ports.
     pub fn serve_relayed_with(&self, adopter: Adopter) {
         let _ = self.relayed.set(adopter);
+    }
+
+    /// Says, once, who responds to the remoting clients that `protectedMode` refuses.
+    pub fn refuse_with(&self, adopter: Adopter) {
+        let _ = self.refused.set(adopter);
     }
 
     /// Serves a new connection in a task of its own.
@@ -166,7 +181,7 @@ impl Entrance {
     ) -> io::Result<Option<Arrival>> {
         let mut addr = tcp.peer_addr()?;
         tcp.set_nodelay(true)?;
-        let mut is_relayed = false;
+        let (mut is_relayed, mut stated) = (false, None);
         let is_trusted = self.proxies.contains(addr.ip());
         if is_trusted {
             let header = self.in_time(proxy_protocol::read(&mut tcp)).await?;
@@ -190,15 +205,17 @@ impl Entrance {
         if first[0] == proxy_protocol::VERSION_2 && !is_trusted {
             let header = self.in_time(proxy_protocol::read(&mut tcp)).await?;
             is_relayed = self.accept_relayed(&mut tcp, &header).await?;
-            if !is_relayed {
+            if !is_relayed && !header.is_from_mqproxy {
                 let why = "it sends a PROXY header, and is not in proxyProtocolTrusted";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
             }
+            stated = header.client;
             peeked = self.in_time(tcp.peek(&mut first)).await?;
         }
         Ok((peeked > 0).then_some(Arrival {
             tcp,
             addr,
+            stated,
             first: first[0],
             is_relayed,
             counted,
@@ -211,8 +228,12 @@ impl Entrance {
     }
 
     /// Tells a broker that passes a connection on that it has found the set. False: the header is not from such a broker.
+    /// `mqproxy` gets the same response.
     async fn accept_relayed(&self, tcp: &mut TcpStream, header: &ProxyHeader) -> io::Result<bool> {
         let Some((index, name)) = &header.set else {
+            if header.is_from_mqproxy {
+                tcp.write_all(&[RELAY_ACCEPTED]).await?;
+            }
             return Ok(false);
         };
         if *name != self.set.config().name || !external::serves(&self.set, *index) {
@@ -230,6 +251,7 @@ impl Entrance {
         adopter: &Adopter,
         with_grpc: bool,
     ) -> io::Result<()> {
+        let refused = self.refused_address(&arrival).await;
         let Arrival {
             tcp,
             addr,
@@ -238,6 +260,17 @@ impl Entrance {
             ..
         } = arrival;
         let local = tcp.local_addr()?;
+        let (addr, adopter) = match refused {
+            None => (addr, adopter),
+            Some(client) => {
+                let why = io::Error::new(io::ErrorKind::PermissionDenied, refusal(client.ip()));
+                let Some(adopter) = self.refused.get() else {
+                    return Err(why);
+                };
+                log_refusal(Some(addr), &why);
+                (client, adopter)
+            }
+        };
         let mut from = ConnectionOrigin {
             addr,
             replica: false,
@@ -251,6 +284,7 @@ impl Entrance {
             from.certificate = client_name(&io);
             match io.get_ref().1.alpn_protocol() {
                 Some(b"h2") if !with_grpc => {}
+                Some(b"h2") if refused.is_some() => refuse_grpc(io, addr.ip()).await,
                 Some(b"h2") => {
                     self.call(CorrectedAuthority::new(io), from, Some(counted))
                         .await
@@ -268,6 +302,7 @@ impl Entrance {
         }
         match first {
             HTTP2 if !with_grpc => {}
+            HTTP2 if refused.is_some() => refuse_grpc(tcp, addr.ip()).await,
             HTTP2 => {
                 self.call(
                     CorrectedAuthority::new(ResetOnDeath::new(tcp)),
@@ -279,6 +314,21 @@ impl Entrance {
             _ => adopter.adopt(Stream::accepted(tcp)?.on_behalf_of(addr).holding(counted)),
         }
         Ok(())
+    }
+
+    /// The address because of which `protectedMode` refuses a connection.
+    async fn refused_address(&self, arrival: &Arrival) -> Option<SocketAddr> {
+        // Its handshake fails without a valid certificate.
+        let is_tls = arrival.first == HANDSHAKE && self.tls.is_some();
+        if is_tls && self.set.config().tls_clients == ClientCertificates::Require {
+            return None;
+        }
+        for addr in [arrival.addr].into_iter().chain(arrival.stated) {
+            if self.access.refuses_address(addr.ip()).await {
+                return Some(addr);
+            }
+        }
+        None
     }
 
     async fn call(
@@ -333,6 +383,11 @@ impl server::Entrance for Entrance {
     fn enter(&self, tcp: TcpStream, adopter: &Adopter) {
         self.enter_at(Port::Own, tcp, adopter);
     }
+}
+
+async fn refuse_grpc(io: impl Io + 'static, client: IpAddr) {
+    // Boxed, so that other connections need no room for it.
+    Box::pin(refused_grpc::serve(CorrectedAuthority::new(io), client)).await;
 }
 
 /// Load balancers check a port by connecting and resetting, which is not worth a line.

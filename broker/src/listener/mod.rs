@@ -5,5 +5,6 @@ pub(crate) mod delegate;
 pub mod entrance;
 pub mod external_ports;
 mod proxy_protocol;
-mod relay;
+pub(crate) mod refused_grpc;
+pub mod relay;
 mod silence;

@@ -1,7 +1,8 @@
 //! The PROXY protocol, versions 1 and 2: a load balancer states the address of its client.
 //!
 //! Anybody could state any address, so it counts only from the addresses in `proxyProtocolTrusted`. A broker that passes a
-//! connection on sends such a header, too, and names the set in an extension.
+//! connection on sends such a header, too, and names the set in an extension. `mqproxy` sends one for a client with a public
+//! address. From an untrusted address these two headers can only get a client refused, by `protectedMode`.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,6 +22,8 @@ const LOOKS: u32 = 500;
 
 /// The extension that names the set, from the protocol's range for applications.
 const SET_EXTENSION: u8 = 0xE7;
+/// The extension that marks the header of `mqproxy`. It is empty.
+const PROXY_EXTENSION: u8 = 0xE8;
 /// The first byte of a header of version 2. No protocol of clients begins with it.
 pub const VERSION_2: u8 = b'\r';
 
@@ -31,6 +34,8 @@ pub struct ProxyHeader {
     pub client: Option<SocketAddr>,
     /// Another broker passes the connection on, for the set with this external port and name.
     pub set: Option<(u16, String)>,
+    /// `mqproxy` passes the connection on.
+    pub is_from_mqproxy: bool,
     /// The connection begins with other bytes than a header. It is false for a connection that ends without any byte.
     pub is_missing: bool,
 }
@@ -40,18 +45,31 @@ pub struct ProxyHeader {
 /// # Errors
 /// The name is too long.
 pub fn for_set(client: SocketAddr, index: u16, set: &str) -> io::Result<Vec<u8>> {
+    with_extension(client, SET_EXTENSION, &format!("{index} {set}"))
+}
+
+/// The header with which `mqproxy` passes on a client's connection.
+///
+/// # Errors
+/// It cannot be encoded.
+pub fn for_mqproxy(client: SocketAddr) -> io::Result<Vec<u8>> {
+    with_extension(client, PROXY_EXTENSION, "")
+}
+
+fn with_extension(client: SocketAddr, kind: u8, value: &str) -> io::Result<Vec<u8>> {
     // The destination is not read, and must be of the same family.
     let (version, stream) = (v2::Version::Two | v2::Command::Proxy, v2::Protocol::Stream);
     let header = v2::Builder::with_addresses(version, stream, (client, client));
-    let extension = format!("{index} {set}");
-    header
-        .write_tlv(SET_EXTENSION, extension.as_bytes())?
-        .build()
+    header.write_tlv(kind, value.as_bytes())?.build()
+}
+
+fn extension<'a>(header: &'a v2::Header<'_>, kind: u8) -> Option<v2::TypeLengthValue<'a>> {
+    let mut extensions = header.tlvs().map_while(Result::ok);
+    extensions.find(|extension| extension.kind == kind)
 }
 
 fn set_in(header: &v2::Header<'_>) -> Option<(u16, String)> {
-    let mut extensions = header.tlvs().map_while(Result::ok);
-    let extension = extensions.find(|extension| extension.kind == SET_EXTENSION)?;
+    let extension = extension(header, SET_EXTENSION)?;
     let (index, set) = std::str::from_utf8(&extension.value)
         .ok()?
         .split_once(' ')?;
@@ -133,6 +151,8 @@ pub async fn read(tcp: &mut TcpStream) -> io::Result<ProxyHeader> {
                 return Ok(ProxyHeader {
                     client,
                     set,
+                    is_from_mqproxy: header
+                        .is_some_and(|header| extension(&header, PROXY_EXTENSION).is_some()),
                     is_missing: false,
                 });
             }

@@ -30,7 +30,7 @@ const CLIENT_PROBE: Duration = Duration::from_secs(60);
 const BUFFER: usize = 16 << 10;
 
 /// A connection to the first of these replicas that accepts the client for the set.
-pub async fn connect(
+pub(super) async fn connect(
     replicas: &[String],
     client: SocketAddr,
     index: u16,
@@ -51,6 +51,14 @@ pub async fn connect(
     Some(replica)
 }
 
+/// A connection of `mqproxy` to a broker that knows the client's address, and so can apply `protectedMode`.
+///
+/// # Errors
+/// The broker cannot be reached, or is too old for that.
+pub async fn connect_for(client: SocketAddr, broker: &str) -> io::Result<TcpStream> {
+    offer(broker, &proxy_protocol::for_mqproxy(client)?).await
+}
+
 async fn offer(addr: &str, header: &[u8]) -> io::Result<TcpStream> {
     let mut replica = TcpStream::connect(addr).await?;
     replica.set_nodelay(true)?;
@@ -64,7 +72,7 @@ async fn offer(addr: &str, header: &[u8]) -> io::Result<TcpStream> {
 }
 
 /// Changes when this process stops, to the time for which responses are still passed on.
-pub struct Stop(pub watch::Receiver<Duration>);
+pub(super) struct Stop(pub watch::Receiver<Duration>);
 
 impl Stop {
     /// Resolves at the stop, with the time for the last responses.
@@ -84,7 +92,7 @@ impl Stop {
 ///
 /// After a failure the client gets a reset: some fail their waiting requests only then. The replica gets one only if this
 /// process ends, and then keeps the client in its groups.
-pub async fn copy(
+pub(super) async fn copy(
     client: &mut TcpStream,
     replica: &mut TcpStream,
     silent: impl Future<Output = ()>,

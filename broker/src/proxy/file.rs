@@ -20,6 +20,8 @@ pub struct ProxyFile {
     pub remoting_port: Option<u16>,
     /// The local address of `mqproxy`. RocketMQ's proxy has no such key.
     pub bind: Option<IpAddr>,
+    /// `protectedMode`. RocketMQ's proxy has no such key.
+    pub protected_mode: Option<bool>,
     pub namesrv: Option<String>,
     pub cluster: Option<String>,
     pub mode: Option<String>,
@@ -81,6 +83,7 @@ impl ProxyFile {
         let mut file = Self {
             grpc_port: take(&mut members, "grpcServerPort")?,
             remoting_port: take(&mut members, "remotingListenPort")?,
+            protected_mode: take(&mut members, "protectedMode")?,
             namesrv: take(&mut members, "namesrvAddr")?,
             cluster: take(&mut members, "rocketMQClusterName")?,
             mode: take(&mut members, "proxyMode")?,
@@ -127,6 +130,10 @@ impl ProxyFile {
             ("grpcServerPort", text(self.grpc_port)),
             ("remotingListenPort", text(self.remoting_port)),
             ("namesrvAddr", self.namesrv.clone()),
+            (
+                "protectedMode",
+                self.protected_mode.map(|is_on| is_on.to_string()),
+            ),
         ];
         let settings = settings.into_iter();
         let settings = settings.filter_map(|(key, value)| Some((key.to_owned(), value?)));

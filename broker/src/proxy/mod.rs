@@ -12,6 +12,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::sync::Arc;
 
 use clap::Parser;
 use raftmq_broker::node::SetSettings;
@@ -40,7 +41,7 @@ struct Args {
     #[arg(short = 'n', long = "namesrvAddr", value_name = "NAMESRV")]
     namesrv: Option<String>,
 
-    /// JSON with grpcServerPort, remotingListenPort, rocketMQClusterName, namesrvAddr, bindAddress; also -pc. Default: conf/rmq-proxy.json.
+    /// JSON with grpcServerPort, remotingListenPort, rocketMQClusterName, namesrvAddr, bindAddress, protectedMode; also -pc. Default: conf/rmq-proxy.json.
     #[arg(long = "proxyConfigPath", value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -189,8 +190,9 @@ async fn serve(namesrv: String, file: ProxyFile) -> Result<(), BrokerError> {
             }
         }
     }
+    let accepted = (file.protected_mode != Some(false)).then(Arc::default);
     tokio::select! {
-        () = relay::run(listeners, &admin, file.cluster.as_deref(), announce) => {}
+        () = relay::run(listeners, &admin, file.cluster.as_deref(), accepted, announce) => {}
         signal = signals.next() => tracing::info!("{signal}, shutting down"),
     }
     Ok(())

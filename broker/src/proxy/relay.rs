@@ -1,11 +1,16 @@
 //! Passes each connection on to a broker that the name servers list. The bytes are not read, so TLS ends at the broker.
+//!
+//! Only the broker knows whether it has users. So it learns the address of each client from the internet, and applies `protectedMode`.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use raftmq_broker::listener::relay::connect_for;
 use raftmq_client::Admin;
 use raftmq_remoting::body::ClusterInfo;
+use raftmq_server::protected_mode::AcceptedAddresses;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -21,7 +26,14 @@ const CONNECT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Serves until it is dropped. Calls `ready` when it first knows a broker. `cluster`: None for brokers of any cluster.
-pub async fn run(listeners: Vec<TcpListener>, admin: &Admin, cluster: Option<&str>, ready: fn()) {
+/// Brokers learn the addresses outside `accepted`. None: they learn no address.
+pub async fn run(
+    listeners: Vec<TcpListener>,
+    admin: &Admin,
+    cluster: Option<&str>,
+    accepted: Option<Arc<AcceptedAddresses>>,
+    ready: fn(),
+) {
     let (known, brokers) = watch::channel(Vec::new());
     let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let accept_all = async {
@@ -33,7 +45,12 @@ pub async fn run(listeners: Vec<TcpListener>, admin: &Admin, cluster: Option<&st
             .is_ok()
         {
             ready();
-            join_all(listeners.iter().map(|one| accept(one, &brokers, &room))).await;
+            join_all(
+                listeners
+                    .iter()
+                    .map(|one| accept(one, &brokers, &room, &accepted)),
+            )
+            .await;
         }
     };
     tokio::join!(follow(admin, cluster, &known), accept_all);
@@ -78,13 +95,18 @@ async fn accept(
     listener: &TcpListener,
     brokers: &watch::Receiver<Vec<String>>,
     room: &Arc<Semaphore>,
+    accepted: &Option<Arc<AcceptedAddresses>>,
 ) {
     while let Ok(place) = room.clone().acquire_owned().await {
         match listener.accept().await {
-            Ok((client, _)) => {
-                let addrs = brokers.borrow().clone();
+            Ok((client, from)) => {
+                let (addrs, accepted) = (brokers.borrow().clone(), accepted.clone());
                 tokio::spawn(async move {
-                    pass_on(client, &addrs).await;
+                    let is_outside = match accepted {
+                        Some(accepted) => !accepted.find(from.ip()).await,
+                        None => false,
+                    };
+                    pass_on(client, is_outside.then_some(from), &addrs).await;
                     drop(place);
                 });
             }
@@ -96,8 +118,8 @@ async fn accept(
     }
 }
 
-async fn pass_on(mut client: TcpStream, brokers: &[String]) {
-    let Some(mut broker) = connect(brokers).await else {
+async fn pass_on(mut client: TcpStream, stated: Option<SocketAddr>, brokers: &[String]) {
+    let Some(mut broker) = connect(stated, brokers).await else {
         return;
     };
     let _ = (client.set_nodelay(true), broker.set_nodelay(true));
@@ -115,9 +137,14 @@ async fn pass_on(mut client: TcpStream, brokers: &[String]) {
     }
 }
 
-async fn connect(brokers: &[String]) -> Option<TcpStream> {
+/// With `stated`, only a broker that confirms this address of the client is used.
+async fn connect(stated: Option<SocketAddr>, brokers: &[String]) -> Option<TcpStream> {
     for addr in brokers {
-        if let Ok(Ok(broker)) = timeout(CONNECT, TcpStream::connect(addr)).await {
+        let connected = match stated {
+            Some(client) => timeout(CONNECT, connect_for(client, addr)).await,
+            None => timeout(CONNECT, TcpStream::connect(addr)).await,
+        };
+        if let Ok(Ok(broker)) = connected {
             return Some(broker);
         }
     }

@@ -54,6 +54,7 @@ mod pull;
 mod questions;
 mod queues;
 mod reads;
+pub(crate) mod refused;
 mod removed_sets;
 mod reply;
 pub mod requests;

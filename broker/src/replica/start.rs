@@ -9,6 +9,7 @@ use raftmq_broker_console::sets::OwnSet;
 use raftmq_broker_core::admin::views::lags;
 use raftmq_broker_core::config::Config;
 use raftmq_broker_core::error::BrokerError;
+use raftmq_broker_core::forward::cluster_users;
 use raftmq_broker_core::forward::routes::Routes;
 use raftmq_broker_core::set::registration::{find_set, name_servers, successor};
 use raftmq_broker_core::set::topics::system_topics;
@@ -34,6 +35,7 @@ use crate::grpc::{self, GrpcDoor};
 use crate::listener::entrance::Entrance;
 use crate::listener::external_ports::LocalReplica;
 use crate::remoting::external::{ExternalClientPort, RoutesOnlyPort};
+use crate::remoting::refused::RefusedPort;
 use crate::remoting::{self, ClientPort, Door};
 use crate::services::Services;
 
@@ -239,8 +241,15 @@ async fn serve(
         set.tls.get_or_init(|| tls.clone());
     }
     let (grpc, connections) = grpc::entry();
-    let entrance = Arc::new(Entrance::new(grpc, tls, set.clone()));
+    let entrance = Arc::new(Entrance::new(
+        grpc,
+        tls,
+        set.clone(),
+        services.access.clone(),
+    ));
+    services.access.accept_cluster(unsigned.clone());
     let main = listen(&door, &entrance, SocketAddr::new(bind, port), true).await?;
+    entrance.refuse_with(main.adopter(Arc::new(RefusedPort::new(door.clone()))));
     let own_set = Arc::new(OwnSet::new(
         (set.clone(), services.access.clone(), routes.clone()),
         main.adopter(Arc::new(ClientPort::of_console(door.clone()))),
@@ -274,10 +283,13 @@ async fn serve(
         }
         Err(_) => None,
     };
-    if bind.is_unspecified() && !door.access.authenticates() {
+    if let Some(warning) = access::protected_mode::warning(&set.config(), store_host.ip()) {
+        tracing::warn!("{warning}");
+    } else if bind.is_unspecified() && !door.access.authenticates() {
         tracing::warn!(
             %port,
-            "the client ports are open to every network, and clients need no password (authenticationEnabled)"
+            protected_mode = set.config().protected_mode,
+            "clients on other machines need no password (authenticationEnabled)"
         );
     }
     let shown = shared.http.overview.enter(&services);
@@ -299,6 +311,10 @@ async fn serve(
     let access_of_sets = move || {
         let all = sets.all().into_iter();
         all.map(|(_, set)| Some(set?.access.clone())).collect()
+    };
+    let users_of_cluster = {
+        let (set, client) = (set.clone(), client.clone());
+        move || cluster_users::query(set.clone(), routes.clone(), client.clone())
     };
     let close_grpc = watch::Sender::new(false);
     let served = grpc::run(grpc_door.clone(), connections, close_grpc.subscribe());
@@ -322,7 +338,11 @@ async fn serve(
         spawn(consume::locks::run(set.clone(), door.locks.clone())),
         spawn(clients::run(door.clients.clone())),
         spawn(remoting::share_clients(door.clone())),
-        spawn(access::run_among(door.access.clone(), access_of_sets)),
+        spawn(access::run_among(
+            door.access.clone(),
+            access_of_sets,
+            users_of_cluster,
+        )),
         spawn(access::audit::run(door.access.clone())),
         spawn(remoting::leader_users::copy_while_lagging(door.clone())),
         spawn(schedule::run(door.timers.clone())),

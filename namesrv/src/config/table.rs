@@ -34,7 +34,7 @@ raftmq_server::settings! {
     /// Whether the name server serves the lists of topics by cluster, of system topics and of unit topics.
     @live enable_topic_list: bool = "enableTopicList", true;
     /// The user with which brokers and administrators must sign requests that make changes:
-    /// `{"accessKey":"…","secretKey":"…"}`. If it is empty, anyone can change anything.
+    /// `{"accessKey":"…","secretKey":"…"}`. If it is empty, only `protectedMode` limits changes.
     inner_client: Account = "innerClientAuthenticationCredentials", Account::default();
     /// The file that holds the key-value configuration.
     kv_config_path: PathBuf = "kvConfigPath", home().join("namesrv/kvConfig.json");
@@ -57,6 +57,8 @@ raftmq_server::settings! {
     @live order_message_enable: bool = "orderMessageEnable", false;
     /// A file with the secret of the replicas that use the witness. Leave it empty if they have none.
     peer_secret_file: String = "peerSecretFile", String::new();
+    /// Whether a name server without users [refuses changes from the internet](security.md#protected-mode).
+    protected_mode: bool = "protectedMode", true;
     /// Whether registration responses include the order configuration.
     @live return_order_topic_config_to_broker: bool = "returnOrderTopicConfigToBroker", true;
     /// The interval of checks for inactive brokers, in ms, from 100 to 600000.

@@ -7,6 +7,7 @@
 mod brokers;
 mod creators;
 mod isolation;
+mod protected_mode;
 mod removed_sets;
 mod slow;
 mod stale_changes;
@@ -42,6 +43,8 @@ use raftmq_remoting::{
 use raftmq_server::account::Account;
 use raftmq_server::logging;
 use raftmq_server::pauses::Pauses;
+use raftmq_server::protected_mode::AcceptedAddresses;
+use tokio::sync::mpsc;
 
 use crate::config::NamesrvConfig;
 use crate::error::{ConfigError, KvError};
@@ -78,6 +81,10 @@ pub struct NamesrvHandler {
     writer: Option<(String, Key)>,
     /// It is set if the cluster's users may make changes, too.
     user_changes: OnceLock<user_changes::UserChanges>,
+    /// The addresses from which changes are taken without a user.
+    pub(crate) accepted: AcceptedAddresses,
+    /// Changes from other addresses, which wait for a search.
+    from_unknown: OnceLock<mpsc::Sender<Request>>,
 }
 
 /// Requests that change nothing. All others count as changes.
@@ -96,6 +103,10 @@ const READS: &[i32] = &[
     request_code::QUERY_DATA_VERSION,
     request_code::GET_BROKER_MEMBER_GROUP,
 ];
+
+fn is_change(cmd: &RemotingCommand) -> bool {
+    !READS.contains(&cmd.code) || cmd.ext.contains(extra::CREATOR)
+}
 
 /// A request that is answered with an error code and a remark.
 struct Refused {
@@ -161,6 +172,8 @@ impl NamesrvHandler {
             creators: creators::Creators::default(),
             writer,
             user_changes: OnceLock::new(),
+            accepted: AcceptedAddresses::default(),
+            from_unknown: OnceLock::new(),
         }
     }
 
@@ -204,9 +217,8 @@ impl NamesrvHandler {
         // This query keeps a registration alive. A separate name server allows it, as it always has.
         let is_heartbeat =
             cmd.code == request_code::QUERY_DATA_VERSION && self.user_changes.get().is_some();
-        let is_change =
-            || !READS.contains(&cmd.code) || is_heartbeat || cmd.ext.contains(extra::CREATOR);
-        let Some((name, key)) = self.writer.as_ref().filter(|_| is_change()) else {
+        let writer = self.writer.as_ref();
+        let Some((name, key)) = writer.filter(|_| is_change(cmd) || is_heartbeat) else {
             return Ok(());
         };
         let said = cmd.ext.get(extra::ACCESS_KEY);
@@ -500,6 +512,7 @@ impl NamesrvHandler {
 impl Handler for NamesrvHandler {
     fn handle(&self, request: Request) {
         match self.check(&request.cmd) {
+            Ok(()) if self.is_from_unknown(&request) => self.queue_unknown(request),
             Ok(()) => self.serve(request),
             Err(refused) => self.queue_or_refuse(request, refused),
         }

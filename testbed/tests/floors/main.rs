@@ -122,7 +122,7 @@ const HOUSES: &[House] = &[
         &[
             "java_security",
             "settings",
-            "account allocator limits logging pauses signals",
+            "account allocator limits logging pauses protected_mode signals",
             "arguments log_values",
         ],
     ),

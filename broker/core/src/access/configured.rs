@@ -11,6 +11,8 @@ use raftmq_server::account::Account;
 use raftmq_store::Command;
 
 use super::directory::{Directory, USERS, UserRow};
+use super::leader_users::StoredUsers;
+use super::passwords::PasswordKeys;
 use super::users::{MAX_USERS, put, sealed};
 use super::{Access, Siblings};
 use crate::failure::Refusal;
@@ -27,19 +29,34 @@ fn super_users(directory: &Directory) -> impl Iterator<Item = String> {
     supers.map(|user| user.name.to_string())
 }
 
+/// What a new set takes over from an older one, because the settings may be outdated.
+pub(super) struct Inherited {
+    used_names: BTreeSet<String>,
+    /// Each with its password, and whether it is enabled.
+    super_users: Vec<(String, String, bool)>,
+}
+
 impl Access {
     fn accounts(&self) -> Vec<Account> {
         configured_accounts(&self.set.config()).cloned().collect()
     }
 
-    fn recorded_names(&self) -> BTreeSet<String> {
+    pub(super) fn recorded_names(&self) -> BTreeSet<String> {
         let rows = self.set.state().kvs(USED_NAMES).into_iter();
         rows.map(|(name, _)| name).collect()
     }
 
     /// The names that the settings must not create.
     fn used_names(&self, directory: &Directory) -> BTreeSet<String> {
-        let mut names = self.recorded_names();
+        self.with_unrecorded(self.recorded_names(), directory)
+    }
+
+    /// Adds the used names that a set with these users has not recorded.
+    fn with_unrecorded(
+        &self,
+        mut names: BTreeSet<String>,
+        directory: &Directory,
+    ) -> BTreeSet<String> {
         // An older binary has made these super users. It recorded no names, so a missing administrator counts as deleted.
         // The inner user may be new, and the brokers cannot work without it.
         if names.is_empty() && super_users(directory).next().is_some() {
@@ -90,7 +107,7 @@ impl Access {
     }
 
     /// An empty set opens faster than the older ones beside it.
-    pub(super) async fn wait_for_siblings(&self, siblings: &Siblings) {
+    async fn wait_for_siblings(&self, siblings: &Siblings) {
         let (began, mut is_logged) = (Instant::now(), false);
         while needs_first_users(&self.set)
             && siblings()
@@ -109,12 +126,44 @@ impl Access {
         }
     }
 
-    /// The commands that create the users of the settings. A set that is added to a process first inherits the present super
-    /// users and the used names, because the settings may be outdated.
+    /// The super users and used names of an older set, if this one is new. `other_processes` queries the sets of other processes.
+    pub(super) async fn inherit(
+        &self,
+        siblings: &Siblings,
+        other_processes: impl Future<Output = Option<StoredUsers>>,
+    ) -> Option<Inherited> {
+        self.wait_for_siblings(siblings).await;
+        if !needs_first_users(&self.set) {
+            return None;
+        }
+        if let Some(older) = self.older_sibling(siblings) {
+            return Some(self.inherited(older.stored_users(), &older.keys));
+        }
+        let inherited = self.inherited(other_processes.await?, &self.keys);
+        // A set with other users in its settings, or with another key, was secured on its own.
+        let is_known = |account: &Account| inherited.used_names.contains(&account.name);
+        (self.accounts().iter().any(is_known) && !inherited.super_users.is_empty())
+            .then_some(inherited)
+    }
+
+    fn inherited(&self, stored: StoredUsers, keys: &PasswordKeys) -> Inherited {
+        let theirs = Directory::of_users(stored.rows, keys, &Directory::default());
+        let super_users = theirs.users.values().filter(|user| user.is_super);
+        let super_users = super_users.filter_map(|user| {
+            let password = keys.open(&user.name, &user.row.password)?;
+            Some((user.name.to_string(), password, user.row.enabled))
+        });
+        Inherited {
+            super_users: super_users.collect(),
+            used_names: self.with_unrecorded(stored.used_names, &theirs),
+        }
+    }
+
+    /// The commands that create the inherited users, and then those of the settings.
     pub(super) fn configured_users(
         &self,
         directory: &Directory,
-        siblings: &Siblings,
+        inherited: Option<&Inherited>,
     ) -> Result<Vec<Command>, Refusal> {
         let (keys, mut commands) = (self.sealing_keys(directory), Vec::new());
         let mut present = BTreeSet::from_iter(directory.users.keys().map(ToString::to_string));
@@ -128,16 +177,10 @@ impl Access {
             commands.push(put(USERS, name, &row));
             Ok::<_, Refusal>(name.to_owned())
         };
-        if needs_first_users(&self.set)
-            && let Some(older) = self.older_sibling(siblings)
-        {
-            // Its cached directory may be older than its recorded names.
-            let theirs = Directory::read(older.set.state(), &older.keys, &older.directory(), 0);
-            used = older.used_names(&theirs);
-            for user in theirs.users.values().filter(|user| user.is_super) {
-                if let Some(password) = older.keys.open(&user.name, &user.row.password) {
-                    present.insert(create(&user.name, &password, user.row.enabled)?);
-                }
+        if let Some(inherited) = inherited.filter(|_| needs_first_users(&self.set)) {
+            used.clone_from(&inherited.used_names);
+            for (name, password, enabled) in &inherited.super_users {
+                present.insert(create(name, password, *enabled)?);
             }
         }
         for Account { name, password } in self.accounts() {

@@ -1,6 +1,7 @@
 //! A follower that lags has outdated users, and a new one replays all their earlier passwords. The leader trusts its
 //! authentication, so such a follower uses a copy of the leader's users until its own are as recent.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,17 @@ use crate::set::first_users::needs_first_users;
 pub struct StoredUsers {
     /// The end of the applied entries, byte position.
     pub position: u64,
-    rows: Vec<(String, String)>,
+    pub(super) rows: Vec<(String, String)>,
+    /// The recorded names of its present and former super users. Older binaries send none.
+    #[serde(default)]
+    pub(super) used_names: BTreeSet<String>,
+}
+
+impl StoredUsers {
+    /// Whether the set has never had a user.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.used_names.is_empty()
+    }
 }
 
 pub(super) struct LeaderUsers {
@@ -24,11 +35,13 @@ pub(super) struct LeaderUsers {
 }
 
 impl Access {
-    /// For a follower that lags.
+    /// For a follower that lags, and for a new set.
     #[must_use]
     pub fn stored_users(&self) -> StoredUsers {
         StoredUsers {
             position: self.set.replica.applied_position(),
+            // Names are applied after their users, so the rows are at least as recent.
+            used_names: self.recorded_names(),
             rows: self.set.state().kvs(USERS),
         }
     }

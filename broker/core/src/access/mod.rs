@@ -18,6 +18,7 @@ mod directory;
 pub mod leader_users;
 mod passwords;
 pub mod policy;
+pub mod protected_mode;
 pub mod records;
 mod users;
 
@@ -31,6 +32,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use raftmq_remoting::signature::Key;
+use raftmq_server::protected_mode::AcceptedAddresses;
 
 use crate::config::Config;
 use crate::error::BrokerError;
@@ -39,7 +41,7 @@ use crate::set::BrokerSet;
 use crate::set::first_users::needs_first_users;
 use audit::Audit;
 use directory::Directory;
-use leader_users::LeaderUsers;
+use leader_users::{LeaderUsers, StoredUsers};
 use passwords::{KeyFile, PasswordKeys, StoredPassword};
 use policy::{Action, Resource};
 
@@ -127,6 +129,8 @@ pub struct Access {
     open: Whitelist,
     /// Requests that need no permission.
     allowed: Whitelist,
+    /// The addresses that are served without users.
+    accepted: AcceptedAddresses,
     keys: PasswordKeys,
     /// See [`Self::sealing_comment`].
     comment_first: Option<PasswordKeys>,
@@ -191,6 +195,7 @@ impl Access {
             by_certificate: config.by_certificate,
             open: Whitelist::read(&config.authentication_whitelist),
             allowed: Whitelist::read(&config.authorization_whitelist),
+            accepted: AcceptedAddresses::default(),
             keys: file.keys,
             comment_first: file.comment_first,
             directory: ArcSwap::default(),
@@ -496,22 +501,24 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Whenever this replica becomes the leader: creates the users of the settings, and encrypts passwords with the first
 /// key. Runs for the life of the broker.
 pub async fn run(access: Arc<Access>) {
-    run_among(access, Vec::new).await;
+    run_among(access, Vec::new, || std::future::ready(None)).await;
 }
 
 /// As [`run`], in a process with several sets. `siblings` lists them, with None for one that does not run.
-pub async fn run_among(
+/// `other_processes` queries the users of the cluster's other sets.
+pub async fn run_among<F: Future<Output = Option<StoredUsers>>>(
     access: Arc<Access>,
     siblings: impl Fn() -> Vec<Option<Arc<Access>>> + Send + Sync + 'static,
+    other_processes: impl Fn() -> F,
 ) {
     let mut role = access.set.replica.watch_role();
     loop {
         if role.wait_for(|role| role.serving).await.is_err() {
             return;
         }
-        access.wait_for_siblings(&siblings).await;
+        let inherited = access.inherit(&siblings, other_processes()).await;
         let uses_comment = access.sealing_comment(&access.directory()).is_some();
-        match access.create_configured_users(&siblings).await {
+        match access.create_configured_users(inherited.as_ref()).await {
             Ok(_) => tokio::select! {
                 is_gone = async { role.wait_for(|role| !role.serving).await.is_err() } => if is_gone { return },
                 () = access.comment_ends(uses_comment) => {}

@@ -7,10 +7,11 @@ use raftmq_remoting::body::{AccessExplained, AclInfo, UserInfo};
 use raftmq_remoting::json;
 use raftmq_store::Command;
 
+use super::configured::Inherited;
 use super::directory::{Directory, POLICIES, USERS, User, UserRow};
 use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
-use super::{Access, Requester, Siblings, refuse};
+use super::{Access, Requester, refuse};
 use crate::failure::{Failure, Reason, Refusal};
 use crate::set::write::evidence::{Confirmed, confirmed};
 
@@ -379,11 +380,11 @@ impl Access {
     /// Creates the new users of the settings, and encrypts passwords with the current key.
     pub(super) async fn create_configured_users(
         &self,
-        siblings: &Siblings,
+        inherited: Option<&Inherited>,
     ) -> Result<Confirmed, Failure> {
         self.change(|directory| {
             let keys = self.sealing_keys(directory);
-            let mut commands = self.configured_users(directory, siblings)?;
+            let mut commands = self.configured_users(directory, inherited)?;
             for user in directory.users.values() {
                 let old = &user.row.password;
                 if keys.is_current(old) {

@@ -1,5 +1,6 @@
 //! The ways to pass a request on: to the leader, to another set of this process, or to another process.
 
+pub mod cluster_users;
 pub mod hop;
 pub mod peer_connector;
 mod peers;

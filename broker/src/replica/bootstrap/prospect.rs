@@ -24,7 +24,7 @@ pub fn prospect(
     config: &Config,
     founding: Founding,
 ) -> Result<(String, Option<String>), BrokerError> {
-    let (config, _) = settle(config.clone())?;
+    let (config, ip) = settle(config.clone())?;
     let founding = founding.for_set(&config);
     let doubt = founding::check(&config, founding)?;
     let clients = config.told(config.listen_port);
@@ -39,6 +39,7 @@ pub fn prospect(
     let doubts =
         (space_warning(&config).into_iter().chain(doubt)).chain(tiered::prospect(&config)?);
     let doubts = doubts.chain(config.comments_as_secrets());
+    let doubts = doubts.chain(access::protected_mode::warning(&config, ip));
     let doubt = doubts.reduce(|first, second| format!("{first}; {second}"));
     let (kind, of) = match identity.as_ref().and_then(|i| i.membership.as_ref()) {
         Some(membership) if membership.removed => {

@@ -130,6 +130,32 @@ async fn an_added_set_inherits_the_super_users_of_its_own_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_set_on_new_machines_does_not_create_a_deleted_user() {
+    let names = Names::start().await;
+    let start = |name: &'static str, first: &'static str, inner: &'static str| {
+        let namesrv_addr = names.addr();
+        let replica = Replica::new(Founding::Bootstrap, move |config: &mut Config| {
+            accounts(first, inner)(config);
+            (config.name, config.namesrv_addr) = (name.to_owned(), namesrv_addr.clone());
+        });
+        replica.started()
+    };
+    let first = start("a", "root", "inner").await;
+    replace_with_ops(&first.addr().to_string(), &["root"]).await;
+    names.until_routed("a").await;
+    let added = start("b", "root", "inner").await;
+    assert_eq!(
+        users(&added.addr().to_string(), "inner").await,
+        ["inner", "ops"]
+    );
+    let separate = start("c", "boss", "own").await;
+    assert_eq!(
+        users(&separate.addr().to_string(), "own").await,
+        ["boss", "own"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_set_without_its_first_users_has_no_route_and_rejects_no_user() {
     start_with_delayed_users(true).await;
     start_with_delayed_users(false).await;

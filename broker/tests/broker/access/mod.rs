@@ -5,6 +5,7 @@ mod fail_closed;
 mod lagging_follower;
 pub mod peer_secret;
 mod permission_matrix;
+mod protected_mode;
 mod secret_comments;
 
 use std::sync::LazyLock;

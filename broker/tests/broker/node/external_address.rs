@@ -215,12 +215,12 @@ async fn two_sets(names: &Names, change: fn(&mut Config)) -> (Broker, Broker) {
     (a, b)
 }
 
-/// Connects as a load balancer does for a client at 192.0.2.7.
+/// Connects as a load balancer does for a client at 10.9.8.7.
 fn through_balancer() -> Connector {
     Arc::new(|addr| {
         Box::pin(async move {
             let mut tcp = TcpStream::connect(addr).await?;
-            tcp.write_all(b"PROXY TCP4 192.0.2.7 192.0.2.1 4711 7010\r\n")
+            tcp.write_all(b"PROXY TCP4 10.9.8.7 192.0.2.1 4711 7010\r\n")
                 .await?;
             Stream::tcp(tcp)
         })
@@ -250,7 +250,7 @@ async fn a_connection_that_is_passed_on_keeps_its_tls_and_its_client() {
     let first = StoredRecord::all(&bytes).next().unwrap().unwrap();
     assert_eq!(
         first.born_host(),
-        "192.0.2.7:4711".parse::<SocketAddr>().unwrap()
+        "10.9.8.7:4711".parse::<SocketAddr>().unwrap()
     );
     assert_eq!(first.store_host(), b.replica.addr());
 }
