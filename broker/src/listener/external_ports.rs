@@ -4,10 +4,11 @@
 //! |---|---|
 //! | has a replica here | is served by that replica |
 //! | has replicas elsewhere | is passed on ([`super::relay`]) |
-//! | cannot be reached, or two sets have the port | gets routes, and ends at any other request |
+//! | cannot be reached, or two sets or brokers want the port | gets routes, and ends at any other request |
 //!
 //! The first port is open even without a set, because clients ask for their routes there. All close when the process stops,
 //! and while another program has one of them: that may be a broker whose ports overlap with these, for other sets.
+//! That broker then serves no set at the ports that both want ([`super::port_claims`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,6 +17,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raftmq_broker_core::config::external::nth_port;
 use raftmq_broker_core::forward::siblings::{Entered, Siblings};
 use raftmq_broker_core::set::BrokerSet;
@@ -31,6 +33,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::entrance::{Entrance, Port, log_refusal};
+use super::port_claims;
 use super::relay::{self, Stop};
 use super::silence::SilenceProbes;
 
@@ -67,6 +70,9 @@ struct Process {
     /// Ends the connections that are passed on; see [`Stop`].
     stop: watch::Sender<Duration>,
     probes: Arc<SilenceProbes>,
+    /// The indexes of the ports that another broker has wanted for other sets. They stay when that broker stops, because the load
+    /// balancer still sends its clients there.
+    contested: Mutex<BTreeSet<u16>>,
 }
 
 impl Default for Process {
@@ -77,6 +83,7 @@ impl Default for Process {
             relayed: Arc::new(Semaphore::new(MAX_RELAYED as usize)),
             stop: watch::Sender::default(),
             probes: Arc::default(),
+            contested: Mutex::default(),
         }
     }
 }
@@ -182,7 +189,7 @@ impl Process {
     async fn listen(self: &Arc<Self>) {
         let mut logged = None;
         let mut open: BTreeMap<u16, Server> = BTreeMap::new();
-        let mut in_use = None;
+        let (mut in_use, mut claims) = (None, BTreeMap::new());
         while let Some(replica) = self.any_replica() {
             let sets = self.sets(&replica.set);
             let indexes: BTreeSet<u16> = sets.iter().map(|set| set.index).chain([0]).collect();
@@ -190,7 +197,7 @@ impl Process {
             // The port that was in use comes first, so that the others do not open for a moment at each attempt.
             let first = in_use.take().filter(|index| indexes.contains(index));
             let mut failure = None;
-            for index in first.into_iter().chain(indexes) {
+            for index in first.into_iter().chain(indexes.iter().copied()) {
                 if open.contains_key(&index) {
                     continue;
                 }
@@ -203,6 +210,17 @@ impl Process {
                     }
                     Err(error) => failure = Some(format!("port index {index}: {error}")),
                 }
+            }
+            claims.retain(|index, _| in_use.is_some() && indexes.contains(index));
+            for index in indexes.into_iter().filter(|_| in_use.is_some()) {
+                if let Ok(addr) = local_addr(&replica.set, index) {
+                    claims
+                        .entry(index)
+                        .or_insert_with(|| port_claims::claim(addr, index));
+                }
+            }
+            if in_use.is_none() {
+                failure = self.find_contested(&open).or(failure);
             }
             // A set that stops must be able to close its store.
             drop(replica);
@@ -225,19 +243,25 @@ impl Process {
         }
     }
 
-    fn open(self: &Arc<Self>, set: &BrokerSet, index: u16) -> io::Result<Server> {
-        let config = set.config();
-        let first = config.first_external_listen_port(config.listen_port);
-        if first == 0 {
-            return Err(io::Error::other("listenPort=0 needs an externalListenPort"));
+    /// Notes the open ports that another broker wants for other sets. Returns the error while there is any.
+    fn find_contested(&self, open: &BTreeMap<u16, Server>) -> Option<String> {
+        let mut error = None;
+        for (&index, server) in open {
+            let addr = server.local_addr();
+            if port_claims::is_claimed_for_other(addr, index) {
+                self.contested.lock().insert(index);
+            }
+            if self.contested.lock().contains(&index) {
+                error = Some(format!(
+                    "{addr}: another broker on this machine has wanted it for another set, so it serves no set until this broker restarts"
+                ));
+            }
         }
-        let port = nth_port(first, index).filter(|port| !set.place.client_ports.contains(port));
-        let port =
-            port.ok_or_else(|| io::Error::other("externalListenPort leaves no port for it"))?;
-        let ip = config
-            .bind_ip()
-            .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        let addr = SocketAddr::new(ip, port);
+        error
+    }
+
+    fn open(self: &Arc<Self>, set: &BrokerSet, index: u16) -> io::Result<Server> {
+        let addr = local_addr(set, index)?;
         let process = self.clone();
         let entrance = Arc::new(ExternalEntrance { process, index });
         Server::bind_behind(
@@ -264,6 +288,21 @@ impl Process {
     }
 }
 
+/// The local address of the external port with this index.
+fn local_addr(set: &BrokerSet, index: u16) -> io::Result<SocketAddr> {
+    let config = set.config();
+    let first = config.first_external_listen_port(config.listen_port);
+    if first == 0 {
+        return Err(io::Error::other("listenPort=0 needs an externalListenPort"));
+    }
+    let port = nth_port(first, index).filter(|port| !set.place.client_ports.contains(port));
+    let port = port.ok_or_else(|| io::Error::other("externalListenPort leaves no port for it"))?;
+    let ip = config
+        .bind_ip()
+        .unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    Ok(SocketAddr::new(ip, port))
+}
+
 struct SetAtPort {
     index: u16,
     name: String,
@@ -285,7 +324,8 @@ impl server::Entrance for ExternalEntrance {
             return;
         };
         let mut sets = self.process.sets(&any.set);
-        sets.retain(|set| set.index == self.index);
+        let is_contested = self.process.contested.lock().contains(&self.index);
+        sets.retain(|set| set.index == self.index && !is_contested);
         // The first port is the endpoint of gRPC clients, also after its set was removed.
         let with_grpc = self.index == 0 && sets.is_empty() && !any.set.removed_sets().is_empty();
         let set = sets.pop().filter(|_| sets.is_empty());

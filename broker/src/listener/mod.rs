@@ -4,6 +4,7 @@ mod authority;
 pub(crate) mod delegate;
 pub mod entrance;
 pub mod external_ports;
+mod port_claims;
 mod proxy_protocol;
 pub(crate) mod refused_grpc;
 pub mod relay;

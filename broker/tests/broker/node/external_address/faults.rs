@@ -44,6 +44,32 @@ async fn all_external_ports_are_closed_while_one_is_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_port_that_two_brokers_want_for_different_sets_serves_neither() {
+    let names = Names::start().await;
+    let (a, _b) = two_sets(&names, |_| {}).await;
+    a.until_serves(1, "b").await;
+    // The load balancer sends this broker's clients of the first set to the other broker's port for the second.
+    let (namesrv_addr, second_port) = (names.addr(), a.first_port + 10);
+    let overlapping = Replica::new(Founding::Bootstrap, move |config| {
+        (config.name, config.namesrv_addr) = ("c".to_owned(), namesrv_addr.clone());
+        config.external_address = "mq.example:7000".to_owned();
+        config.external_listen_port = second_port;
+    });
+    let mut overlapping = overlapping.started().await;
+    let is_reported = async || {
+        listen_error(&a)
+            .await
+            .is_some_and(|e| e.contains("another broker"))
+    };
+    eventually("a reports the other broker", is_reported).await;
+    assert_eq!(set_at(&a.port(1)).await, None);
+    a.until_serves(0, "a").await;
+
+    overlapping.stop().await;
+    assert_eq!(set_at(&a.port(1)).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_names_another_set_is_refused() {
     let names = Names::start().await;
     let (a, b) = two_sets(&names, |_| {}).await;
