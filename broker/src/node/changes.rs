@@ -25,15 +25,6 @@ fn refused(reason: impl ToString) -> Refusal {
 }
 
 impl Node {
-    /// The members and name servers of the running sets, each as `host:port`.
-    pub fn machines(&self) -> Vec<String> {
-        let sets = self.shared.remoting.doors();
-        Vec::from_iter(
-            sets.iter()
-                .flat_map(|one| raftmq_broker_core::access::protected_mode::machines_of(&one.set)),
-        )
-    }
-
     /// Starts a set with these settings. It is there after a restart, too.
     ///
     /// # Errors

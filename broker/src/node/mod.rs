@@ -237,6 +237,15 @@ impl Node {
         self.shared.http.overview.is_leaderless()
     }
 
+    /// The members and name servers of the running sets, each as `host:port`.
+    pub fn machines(&self) -> Vec<String> {
+        let sets = self.shared.remoting.doors();
+        Vec::from_iter(
+            sets.iter()
+                .flat_map(|one| raftmq_broker_core::access::protected_mode::machines_of(&one.set)),
+        )
+    }
+
     /// Runs one set.
     fn begin(&self, mut settings: SetSettings, start: Start) {
         let name = settings.config.name.clone();

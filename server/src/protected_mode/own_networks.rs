@@ -1,6 +1,6 @@
 //! The addresses of this machine, and the networks around them that it reaches without a router.
 //!
-//! They come from the kernel's tables. Binding an address would prove nothing, because `ip_nonlocal_bind` allows every one.
+//! They come from the kernel's tables in `/proc`, because `getifaddrs` needs netlink sockets, which the systemd units forbid.
 
 use std::net::{IpAddr, Ipv6Addr};
 
