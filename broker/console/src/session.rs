@@ -81,11 +81,10 @@ pub async fn login(asked: Asked) -> Result<Reply, Problem> {
     let told: Login = asked.json()?;
     let console = &asked.console;
     console.check_password(&told.user, &told.password, asked.viewer.from.ip())?;
-    let (user, cookie) = console.sessions.open(
-        &told.user,
-        &told.password,
-        uses_tls(console.is_secure, &asked.headers),
-    )?;
+    let secure = uses_tls(console.is_secure, &asked.headers);
+    let (user, cookie) = console.sessions.open(&told.user, &told.password, secure)?;
+    // The browser replaces its cookie, so no log-out could end the earlier session and its stream.
+    console.sessions.close(&asked.headers, secure);
     tracing::info!(user = user.name, from = %asked.viewer.from, "a user has logged in to the console");
     answer(console, Some(user), &asked.viewer, &cookie)
 }

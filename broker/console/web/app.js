@@ -1,21 +1,21 @@
 /** The frame around the pages: navigation, the state of the values, language and theme. */
 
-import { onStranger, send } from './core/api.js';
-import { again, ask, whileAsking } from './core/ask.js';
-import { nothing, waiting } from './core/answered.js';
+import { whileAsking } from './core/ask.js';
+import { nothing, waiting, why } from './core/answered.js';
 import { closeDialogs, dialogs } from './core/dialog.js';
 import { when } from './core/format.js';
 import { icon } from './core/icons.js';
 import { help, startKeys } from './core/keys.js';
-import { listen, listenAs, live } from './core/live.js';
+import { listen, live } from './core/live.js';
 import { isPaused, togglePause } from './core/pace.js';
 import { pinned } from './core/pins.js';
 import { drawWith, redraw } from './core/redraw.js';
 import { onPage, route, to } from './core/router.js';
+import { logOut, me, watchSession } from './core/session.js';
 import { setTheme, theme, themes } from './core/theme.js';
 import { keepScroll } from './core/scroll.js';
 import { startTips } from './core/tip.js';
-import { toasts } from './core/toast.js';
+import { toast, toasts } from './core/toast.js';
 import { draw, h } from './core/view.js';
 import { language, languages, speak, t } from './core/words.js';
 import { pages } from './pages.js';
@@ -29,11 +29,6 @@ const loaded = new Map();
 
 /** @type {Entry} */
 const login = { name: 'login', key: '', icon: 'access', title: 'login.title', load: () => import('./pages/login.js') };
-
-/** Who uses the console. @returns {Api.Me | undefined} */
-function me() {
-  return ask('me', {}, { every: 60_000 }).value;
-}
 
 function current() {
   const who = me();
@@ -141,7 +136,11 @@ function user() {
     'div.user',
     icon('access'),
     h('span', name),
-    h('button.bare', { onclick: () => send({ method: 'POST', path: 'logout' }) }, t('login.out')),
+    h(
+      'button.bare',
+      { onclick: () => logOut().catch(error => toast(t('login.outFailed', { why: why(error) }), { bad: true })) },
+      t('login.out'),
+    ),
   );
 }
 
@@ -162,8 +161,6 @@ function preferences() {
 }
 
 function paint() {
-  const who = me();
-  if (who) listenAs(who.user);
   const entry = current();
   const trouble = live.overview && live.overview.level !== 'good' ? '▲ ' : '';
   document.title = `${trouble}${[...route.path.slice(1), t(entry.title)].join(' · ')} – RaftMQ`;
@@ -184,7 +181,7 @@ function skip(event) {
   document.getElementById('main')?.focus();
 }
 
-onStranger(() => again('me'));
+watchSession();
 onPage(closeDialogs);
 const settle = keepScroll();
 onPage(settle);

@@ -128,11 +128,6 @@ export function refresh() {
     if (question.wanted && (question.every || question.error)) void run(question);
 }
 
-/** Asks one question at once. @param {string} path */
-export function again(path) {
-  for (const question of questions.values()) if (question.wanted && question.path === path) void run(question);
-}
-
 onChange(refresh);
 onPace(() => {
   if (isRunning()) refresh();

@@ -10,6 +10,7 @@
 import { address, FROM_PAGE } from './api.js';
 import { isRunning, onPace } from './pace.js';
 import { redraw } from './redraw.js';
+import { ended } from './session.js';
 
 /** Without a frame for so long, the values are called old. */
 const OLD_MS = 4000;
@@ -42,7 +43,7 @@ let alarm;
 export function listen() {
   turn.abort();
   clearTimeout(alarm);
-  if (!isRunning()) return;
+  if (!isRunning() || ended.aborted) return;
   expect();
   turn = new AbortController();
   const { signal } = turn;
@@ -52,18 +53,11 @@ export function listen() {
   else void hold(signal);
 }
 
-/** @type {string | null | undefined} */
-let user;
-
-/** Starts again when another user has logged in, who may see more or less. @param {string | null} name */
-export function listenAs(name) {
-  const before = user;
-  user = name;
-  if (before === undefined || before === name) return;
-  live.overview = live.sets = undefined;
-  live.forbidden = false;
-  listen();
-}
+// The tabs of the next user must get no frame of this one.
+ended.addEventListener('abort', () => {
+  turn.abort();
+  last = undefined;
+});
 
 tabs.addEventListener('message', ({ data }) => {
   if (data === null) last && tabs.postMessage(last);

@@ -2,6 +2,7 @@
 
 import { preference, savePreference } from './preferences.js';
 import { redraw } from './redraw.js';
+import { me } from './session.js';
 import { h } from './view.js';
 import { t } from './words.js';
 import { icon } from './icons.js';
@@ -10,13 +11,11 @@ const MOST = 30;
 
 /** @typedef {{href: string, name: string}} Pin */
 
-/** @type {Pin[]} */
-let pins = (Array.isArray(preference('pins')) ? preference('pins') : []).filter((/** @type {any} */ pin) =>
-  String(pin?.href).startsWith('#/'),
-);
-
+/** @returns {Pin[]} */
 export function pinned() {
-  return pins;
+  const [who, pins] = [me(), preference('pins')];
+  if (!who || (who.authentication && !who.user) || !Array.isArray(pins)) return [];
+  return pins.filter(pin => String(pin?.href).startsWith('#/'));
 }
 
 /**
@@ -25,6 +24,7 @@ export function pinned() {
  */
 export function pinButton(name) {
   const href = location.hash;
+  const pins = pinned();
   const on = pins.some(pin => pin.href === href);
   const text = t(on ? 'pin.remove' : 'pin.add');
   return h(
@@ -34,9 +34,9 @@ export function pinButton(name) {
       'aria-label': text,
       'data-tip': text,
       class: on && 'on',
+      disabled: !me(),
       onclick: () => {
-        pins = on ? pins.filter(pin => pin.href !== href) : [...pins, { href, name }].slice(-MOST);
-        savePreference('pins', pins);
+        savePreference('pins', on ? pins.filter(pin => pin.href !== href) : [...pins, { href, name }].slice(-MOST));
         redraw();
       },
     },

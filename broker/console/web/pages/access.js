@@ -9,6 +9,7 @@ import { list, partOfList, searchList } from '../core/list.js';
 import { menu } from '../core/menu.js';
 import { head, state } from '../core/parts.js';
 import { go, here, route } from '../core/router.js';
+import { me } from '../core/session.js';
 import { listed, table } from '../core/table.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
@@ -18,8 +19,6 @@ const parts = /** @type {const} */ (['users', 'policies', 'may', 'audit']);
 
 export function view() {
   const part = parts.find(name => name === route.query.part) ?? 'users';
-  /** @type {import('../core/ask.js').Answer<Api.Me>} */
-  const me = ask('me', {}, { every: 60_000 });
   return [
     head(
       t('page.access'),
@@ -35,7 +34,7 @@ export function view() {
       part === 'users' && h('button', { onclick: () => changeUser() }, t('access.newUser')),
       part === 'policies' && h('button', { onclick: () => changePolicy() }, t('access.newPolicy')),
     ),
-    me.value?.authentication === false && h('p.notice.info', state('info', t('access.off'))),
+    me()?.authentication === false && h('p.notice.info', state('info', t('access.off'))),
     { users, policies, may, audit }[part](),
   ];
 }

@@ -1,11 +1,10 @@
 /** Logging in, with a user of the brokers: there are no others. */
 
-import { send } from '../core/api.js';
 import { why } from '../core/answered.js';
 import { field } from '../core/form.js';
 import { icon } from '../core/icons.js';
 import { redraw } from '../core/redraw.js';
-import { go, route, to } from '../core/router.js';
+import { logIn } from '../core/session.js';
 import { h } from '../core/view.js';
 import { t } from '../core/words.js';
 
@@ -20,8 +19,7 @@ async function submit(event) {
   problem = '';
   redraw();
   try {
-    await send({ method: 'POST', path: 'login', body: { user: form.get('user'), password: form.get('password') } });
-    if (route.path[0] === 'login') go(to([]));
+    await logIn(form.get('user'), form.get('password'));
   } catch (error) {
     problem = why(/** @type {any} */ (error));
   }
