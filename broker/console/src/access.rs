@@ -39,6 +39,8 @@ answers! {
         sources: Vec<String>,
         /// `Allow` or `Deny`.
         decision: String,
+        /// It has the policy type `Default`, and counts only where no custom policy does. null: `/may` does not know.
+        is_default: Option<bool>,
         sets: Vec<String>,
     }
 
@@ -78,13 +80,18 @@ pub async fn policies_of_all(asked: &Asked) -> Result<(Vec<PolicyView>, Vec<Miss
         for info in users {
             let user = info.subject.unwrap_or_default();
             let user = user.strip_prefix("User:").unwrap_or(&user).to_owned();
-            for entry in info.policies.into_iter().flat_map(|policy| policy.entries) {
+            let entries = info.policies.into_iter().flat_map(|policy| {
+                let is_default = policy.policy_type.as_deref() == Some("Default");
+                (policy.entries.into_iter()).map(move |entry| (entry, is_default))
+            });
+            for (entry, is_default) in entries {
                 let view = PolicyView {
                     user: user.clone(),
                     resource: entry.resource.unwrap_or_default(),
                     actions: entry.actions,
                     sources: entry.source_ips,
                     decision: entry.decision.unwrap_or_default(),
+                    is_default: Some(is_default),
                     sets: vec![set.clone()],
                 };
                 let same = found.iter_mut().find(|one| {
@@ -94,12 +101,14 @@ pub async fn policies_of_all(asked: &Asked) -> Result<(Vec<PolicyView>, Vec<Miss
                         &one.actions,
                         &one.sources,
                         &one.decision,
+                        one.is_default,
                     ) == (
                         &view.user,
                         &view.resource,
                         &view.actions,
                         &view.sources,
                         &view.decision,
+                        view.is_default,
                     )
                 });
                 match same {
@@ -180,6 +189,7 @@ pub async fn may(asked: Asked) -> Result<Reply, Problem> {
         actions: rule.actions,
         sources: rule.source_ips,
         decision: rule.decision.unwrap_or_default(),
+        is_default: None,
         sets: told.iter().map(|(set, _)| set.clone()).collect(),
     });
     Reply::json(&MayView { allowed, why, rule })

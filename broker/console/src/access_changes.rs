@@ -2,6 +2,7 @@
 
 use raftmq_broker_core::access::policy::{Policies, ResourcePattern};
 use raftmq_broker_core::admin::views::values::{Text, requests};
+use raftmq_client::admin::changes::most_common;
 use raftmq_client::admin::{BrokerSet, send_each};
 use raftmq_remoting::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use raftmq_remoting::codes::request;
@@ -58,34 +59,65 @@ requests! {
 }
 
 impl WantedUser {
-    /// The change of a user in a set.
-    fn compare(&self, set: &str, name: &str, known: Option<&UserInfo>) -> Vec<ChangedValue> {
+    /// The fields that the request sets.
+    fn info(&self, name: &str) -> UserInfo {
         let status = |on| if on { "enable" } else { "disable" }.to_owned();
-        let stays = |told: &Option<String>, old: fn(&UserInfo) -> Option<String>, usual: &str| {
-            let (old, usual) = (
-                known.and_then(old),
-                known.is_none().then(|| usual.to_owned()),
-            );
-            let new = told.clone().or(usual).or(old.clone());
-            (old, new)
-        };
-        let (from, to) = stays(&self.kind, |user| user.user_type.clone(), "Normal");
-        let kind = difference(set, "type", from, to);
-        let enabled = self.enabled.map(status);
-        let (from, to) = stays(&enabled, |user| user.user_status.clone(), "enable");
-        let enabled = difference(set, "status", from, to);
-        let password = self.password.as_ref().map(|_| HIDDEN.to_owned());
-        let made = known.is_none().then(|| name.to_owned());
-        [
-            difference(set, "user", None, made),
-            kind,
-            enabled,
-            difference(set, "password", None, password),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        UserInfo {
+            password: self.password.clone(),
+            user_type: self.kind.clone(),
+            user_status: self.enabled.map(status),
+            username: Some(name.to_owned()),
+        }
     }
+}
+
+/// `info`, with the type and the status of `known` where it has none.
+fn completed(mut info: UserInfo, known: Option<&UserInfo>) -> UserInfo {
+    let (kind, status) = match known {
+        Some(user) => (user.user_type.clone(), user.user_status.clone()),
+        None => (Some("Normal".to_owned()), Some("enable".to_owned())),
+    };
+    info.user_type = info.user_type.or(kind);
+    info.user_status = info.user_status.or(status);
+    info
+}
+
+/// The change of a user in a set.
+fn compare_user(set: &str, before: Option<&UserInfo>, after: &UserInfo) -> Vec<ChangedValue> {
+    let field = |what, of: fn(&UserInfo) -> Option<String>| {
+        difference(set, what, before.and_then(of), of(after))
+    };
+    let made = after.username.clone().filter(|_| before.is_none());
+    let password = after.password.as_ref().map(|_| HIDDEN.to_owned());
+    let all = [
+        difference(set, "user", None, made),
+        field("type", |user| user.user_type.clone()),
+        field("status", |user| user.user_status.clone()),
+        difference(set, "password", None, password),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// The request that takes the change of a user back. It reaches all sets, so they must have had the same change.
+fn undo_user(name: &str, before: &[(String, Option<UserInfo>)], info: &UserInfo) -> Option<Undo> {
+    let path = format!("/users/{}", encoded(name));
+    if before.iter().all(|(_, user)| user.is_none()) {
+        return Some(Undo::deletion(path));
+    }
+    // Nobody can give an old password back.
+    if info.password.is_some() {
+        return None;
+    }
+    let fields = |user: &UserInfo| {
+        let enabled = user.user_status.as_deref() != Some("disable");
+        json!({"type": user.user_type, "enabled": enabled})
+    };
+    let of_sets = before.iter().filter_map(|(set, user)| {
+        let after = completed(info.clone(), user.as_ref());
+        Some((set.as_str(), fields(user.as_ref()?), fields(&after)))
+    });
+    let (sets, body) = changes::old_values(of_sets)?;
+    (sets.len() == before.len()).then(|| Undo::new("PUT", path, body))
 }
 
 /// PUT /users/{user}
@@ -100,45 +132,35 @@ pub async fn put_user(asked: Asked) -> Result<Reply, Problem> {
         )));
     }
     let (before, left_out) = users(&asked).await?;
+    let usual = most_common(before.iter().flat_map(|(_, user)| user));
+    changes::check_may_exist(&asked, usual.is_some())?;
     if wanted.password.is_none() && before.iter().any(|(_, user)| user.is_none()) {
         return Err(Problem::bad(format!(
             "{name} is a new user, who needs a password"
         )));
     }
+    let info = wanted.info(name);
+    // A set that lacks the user gets the type and the status that the others have.
+    let new = completed(info.clone(), usual);
     if asked.is_preview() {
-        let all = before
-            .iter()
-            .flat_map(|(set, user)| wanted.compare(set, name, user.as_ref()));
+        let all = before.iter().flat_map(|(set, user)| {
+            let after = completed(info.clone(), user.as_ref().or(usual));
+            compare_user(set, user.as_ref(), &after)
+        });
         return changes::preview(all.collect(), left_out.warnings());
     }
-    let info = UserInfo {
-        password: wanted.password.clone(),
-        user_type: wanted.kind.clone(),
-        user_status: wanted
-            .enabled
-            .map(|on| if on { "enable" } else { "disable" }.to_owned()),
-        username: Some(name.to_owned()),
-    };
     let sets = Vec::from_iter(before.iter().map(|(set, _)| BrokerSet::alone(set)));
     let mut requests = Vec::new();
     for (set, (_, known)) in sets.iter().zip(&before) {
-        let code = match known {
-            Some(_) => request::AUTH_UPDATE_USER,
-            None => request::AUTH_CREATE_USER,
+        let (code, info) = match known {
+            Some(_) => (request::AUTH_UPDATE_USER, &info),
+            None => (request::AUTH_CREATE_USER, &new),
         };
         let request = RemotingCommand::request(code).with_ext("username", name);
-        requests.push((set, request.with_body(json::to_bytes(&info))));
+        requests.push((set, request.with_body(json::to_bytes(info))));
     }
     left_out.all_accepted(send_each(&asked, requests).await)?;
-    let users: Vec<Option<UserInfo>> = before.into_iter().map(|(_, user)| user).collect();
-    let is_new = users.iter().all(Option::is_none);
-    let back = Undo::to(format!("/users/{}", encoded(name)), &users, |old| {
-        let enabled = old.user_status.as_deref() != Some("disable");
-        json!({"type": old.user_type, "enabled": enabled})
-    });
-    // Nobody can give an old password back.
-    let back = back.filter(|_| is_new || wanted.password.is_none());
-    changes::done(back, Vec::new())
+    changes::done(undo_user(name, &before, &info), Vec::new())
 }
 
 /// DELETE /users/{user}
@@ -185,7 +207,7 @@ fn line_of(decision: &str, actions: &[String], sources: &[String]) -> String {
     }
 }
 
-/// The policies of the user whom a path names: all, or those for one resource.
+/// The policies of the user whom a path names: all, or the custom ones for a resource. A change of those leaves a default one.
 async fn policies(asked: &Asked, resource: Option<&str>) -> Result<Vec<PolicyView>, Problem> {
     let pattern = |text: &str| ResourcePattern::parse(text);
     let wanted = resource.map(pattern);
@@ -201,9 +223,9 @@ async fn policies(asked: &Asked, resource: Option<&str>) -> Result<Vec<PolicyVie
     }
     all.retain(|one| {
         one.user == asked.name()
-            && wanted
-                .as_ref()
-                .is_none_or(|wanted| *wanted == pattern(&one.resource))
+            && wanted.as_ref().is_none_or(|wanted| {
+                *wanted == pattern(&one.resource) && one.is_default != Some(true)
+            })
     });
     Ok(all)
 }
@@ -244,9 +266,9 @@ fn undo(name: &str, sets: usize, old: &[PolicyView], resource: &str) -> Option<U
     match old {
         [] => {
             let path = format!("{path}?resource={}", encoded(resource));
-            Some(Undo::new("DELETE", path, json!({})))
+            Some(Undo::deletion(path))
         }
-        [one] if one.sets.len() == sets => {
+        [one] if one.sets.len() == sets && one.is_default != Some(true) => {
             let body = json!({
                 "resource": one.resource, "actions": one.actions,
                 "sources": one.sources, "decision": one.decision,

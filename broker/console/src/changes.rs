@@ -8,6 +8,7 @@ use hyper::StatusCode;
 use hyper::header::IF_NONE_MATCH;
 use raftmq_broker_core::admin::views::question::Question;
 use raftmq_broker_core::admin::views::values::{Text, answers};
+use raftmq_client::admin::changes::Change;
 use raftmq_client::admin::removal::missing_sets;
 use raftmq_client::admin::{Responses, send_each};
 use raftmq_remoting::command::RemotingCommand;
@@ -114,11 +115,7 @@ pub async fn check_is_new<Q: Question>(
     question: &Q,
     exists: fn(&Q::Answer) -> bool,
 ) -> Result<(), Problem> {
-    if asked
-        .headers
-        .get(IF_NONE_MATCH)
-        .is_none_or(|tag| tag != "*")
-    {
+    if !only_creates(asked) {
         return Ok(());
     }
     for line in asked.console.lines().await {
@@ -127,15 +124,62 @@ pub async fn check_is_new<Q: Question>(
             Err(problem) if problem.is_silence() => continue,
             found => found?,
         };
-        if exists(&found) {
-            return Err(Problem {
-                status: StatusCode::PRECONDITION_FAILED,
-                code: "exists",
-                ..Problem::refused(format!("{} already exists.", asked.name()))
-            });
-        }
+        check_may_exist(asked, exists(&found))?;
     }
     Ok(())
+}
+
+fn only_creates(asked: &Asked) -> bool {
+    (asked.headers.get(IF_NONE_MATCH)).is_some_and(|tag| tag == "*")
+}
+
+/// With `If-None-Match: *`, refuses a name that `exists`.
+pub fn check_may_exist(asked: &Asked, exists: bool) -> Result<(), Problem> {
+    if !exists || !only_creates(asked) {
+        return Ok(());
+    }
+    Err(Problem {
+        status: StatusCode::PRECONDITION_FAILED,
+        code: "exists",
+        ..Problem::refused(format!("{} already exists.", asked.name()))
+    })
+}
+
+/// Sets attributes, or removes those with `-` before their key. As at a broker, the others stay. A removal keeps its key with
+/// the sign, because the request to the broker needs it.
+pub fn change_attributes(all: &mut BTreeMap<String, String>, changes: &BTreeMap<String, String>) {
+    for (key, value) in changes {
+        if let Some(removed) = key.strip_prefix('-') {
+            all.remove(removed);
+        }
+        all.insert(key.trim_start_matches('+').to_owned(), value.clone());
+    }
+}
+
+/// The attributes that a topic or group has after [`change_attributes`].
+pub fn kept_attributes(all: &BTreeMap<String, String>) -> impl Iterator<Item = (String, String)> {
+    let kept = all.iter().filter(|(key, _)| !key.starts_with('-'));
+    kept.map(|(key, value)| (key.clone(), value.clone()))
+}
+
+/// The sets in which fields have changed, and the old values of these fields. Takes the fields of each set before and after, as
+/// JSON objects. None: nothing has changed, or the sets had different values, which one request cannot bring back.
+pub fn old_values<'a>(
+    sets: impl IntoIterator<Item = (&'a str, Value, Value)>,
+) -> Option<(Vec<&'a str>, Value)> {
+    let (mut changed, mut common) = (Vec::new(), None);
+    for (set, mut old, new) in sets {
+        let fields = old.as_object_mut()?;
+        fields.retain(|name, value| new[name] != *value);
+        if fields.is_empty() {
+            continue;
+        }
+        if *common.get_or_insert_with(|| old.clone()) != old {
+            return None;
+        }
+        changed.push(set);
+    }
+    Some((changed, common?))
 }
 
 impl Undo {
@@ -147,18 +191,18 @@ impl Undo {
         }
     }
 
-    /// The request that brings back what all sets had `before`: `body` writes it. None: they had different things.
-    pub fn to<T: PartialEq>(
-        path: String,
-        before: &[Option<T>],
-        body: impl FnOnce(&T) -> Value,
-    ) -> Option<Self> {
-        let first = before.first()?;
-        let is_same = before.iter().all(|one| one == first);
-        is_same.then(|| match first {
-            None => Self::new("DELETE", path, json!({})),
-            Some(old) => Self::new("PUT", path, body(old)),
-        })
+    /// The request that restores the changed `fields` of a topic or group, only in the sets in which they have changed.
+    pub fn of_fields<T>(path: String, sets: &[Change<T>], fields: fn(&T) -> Value) -> Option<Self> {
+        let of_sets = sets.iter().map(|Change { set, before, after }| {
+            Some((&*set.name, fields(before.as_ref()?), fields(after)))
+        });
+        let (sets, mut body) = old_values(of_sets.collect::<Option<Vec<_>>>()?)?;
+        body["sets"] = sets.into();
+        Some(Self::new("PUT", path, body))
+    }
+
+    pub fn deletion(path: String) -> Self {
+        Self::new("DELETE", path, json!({}))
     }
 }
 

@@ -210,7 +210,9 @@ pub async fn drain(asked: Asked) -> Result<Reply, Problem> {
         );
         let changes =
             led.filter_map(|set| difference(&set.set, "leader", from.clone(), to.clone()));
-        return changes::preview(changes.collect(), warnings);
+        let (from, to) = (replica.drained.to_string(), (!undo).to_string());
+        let drained = difference(&line.name, "drained", Some(from), Some(to));
+        return changes::preview(changes.chain(drained).collect(), warnings);
     }
     let request =
         RemotingCommand::request_with(request::RAFT_DRAIN, &RaftDrainRequestHeader { undo });

@@ -53,7 +53,7 @@ impl Wanted {
         config.retry_queue_nums = self.retry_queues.unwrap_or(config.retry_queue_nums);
         config.retry_max_times = self.max_retries.unwrap_or(config.retry_max_times);
         if let Some(attributes) = &self.attributes {
-            config.attributes.clone_from(attributes);
+            changes::change_attributes(&mut config.attributes, attributes);
         }
         config
     }
@@ -80,7 +80,7 @@ fn compare(
     let texts = |config: &SubscriptionGroupConfig| {
         let values = values(config).into_iter();
         let values = values.map(|(name, value)| (name, value.to_string()));
-        let attributes = config.attributes.clone().into_iter();
+        let attributes = changes::kept_attributes(&config.attributes);
         values.chain(attributes).collect::<BTreeMap<_, _>>()
     };
     let old = before.map(texts).unwrap_or_default();
@@ -109,6 +109,7 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         }
     }
     let usual = most_common(found.iter().flat_map(|(_, before)| before)).cloned();
+    changes::check_may_exist(&asked, usual.is_some())?;
     let (mut sets, mut all) = (Vec::new(), Vec::new());
     for (line, before) in found {
         let (set, after) = (
@@ -123,8 +124,12 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     }
     left_out.all_accepted(put_group(&asked, &sets).await)?;
     let path = format!("/groups/{}", super::encoded(name));
-    let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
-    let back = Undo::to(path, &before, |old| values(old).into());
+    let back = match usual {
+        // A deletion covers all sets.
+        None => wanted.sets.is_none().then(|| Undo::deletion(path)),
+        Some(_) if wanted.attributes.is_some() => None,
+        Some(_) => Undo::of_fields(path, &sets, |config| values(config).into()),
+    };
     changes::done(back, Vec::new())
 }
 
@@ -154,7 +159,7 @@ pub async fn delete(asked: Asked) -> Result<Reply, Problem> {
         warnings.push(Text::new("hasMembers", &[("members", &members)], sentence));
     }
     if clean_offset {
-        let sentence = "The group's offsets are deleted.";
+        let sentence = "The group's offsets are deleted, and so are the messages that wait for a retry by its gRPC and POP consumers.";
         warnings.push(Text::new("losesProgress", &[], sentence));
     }
     if asked.is_preview() {

@@ -168,7 +168,7 @@ pub static ROUTES: &[Route] = &[
     route!(GET "/users", List<access::UserView>, access::users, "Users.", "q": "part of the name"),
     route!(PUT "/users/{user}", Done, access_changes::put_user, "Creates or changes a user.",
         "preview": "true: changes nothing")
-        .body::<access_changes::WantedUser>(),
+        .body::<access_changes::WantedUser>().creates(),
     route!(DELETE "/users/{user}", Done, access_changes::delete_user, "Deletes a user with all policies.", "preview": "true: changes nothing"),
     route!(GET "/policies", List<access::PolicyView>, access::policies, "What users may do.", "user": "only of this user", "q": "part of user or resource"),
     route!(PUT "/policies/{user}", Done, access_changes::put_policy,

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use raftmq_broker_core::admin::views::settings_view::AskSettings;
 use raftmq_broker_core::admin::views::values::{Big, answers, requests};
 use raftmq_broker_core::config::Config;
+use raftmq_client::admin::Responses;
 use raftmq_client::admin::changes::update_settings;
 use raftmq_remoting::codes::request;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::ANSWER;
 use super::asked::{Asked, List, Reply};
@@ -82,6 +84,18 @@ requests! {
         set: String,
         /// None: back to the value in the files.
         values: BTreeMap<String, Option<String>>,
+        /// Further values for single sets, by their names. They take precedence.
+        by_set: Option<BTreeMap<String, BTreeMap<String, Option<String>>>>,
+    }
+}
+
+impl Wanted {
+    /// The keys and values for a set. An empty value stands for that in the files, as at a broker.
+    fn of_set(&self, set: &str) -> Vec<(&str, &str)> {
+        let own = self.by_set.as_ref().and_then(|sets| sets.get(set));
+        let values = self.values.iter().chain(own.into_iter().flatten());
+        let values = values.map(|(key, value)| (&**key, value.as_deref().unwrap_or("").trim()));
+        Vec::from_iter(BTreeMap::from_iter(values))
     }
 }
 
@@ -89,44 +103,51 @@ requests! {
 pub async fn put(asked: Asked) -> Result<Reply, Problem> {
     let wanted: Wanted = asked.json()?;
     let only = (wanted.set != "*").then_some(std::slice::from_ref(&wanted.set));
-    let lines = changes::chosen(&asked, only).await?;
+    let mut lines = changes::chosen(&asked, only).await?;
+    if let Some(by_set) = &wanted.by_set {
+        let is_chosen = |set: &&String| lines.iter().any(|line| line.name == **set);
+        if let Some(set) = by_set.keys().find(|set| !is_chosen(set)) {
+            let message = format!("bySet names {set}, which is not among the sets");
+            return Err(Problem::not_found(message));
+        }
+        lines.retain(|line| !wanted.of_set(&line.name).is_empty());
+    }
     let (lines, left_out) = changes::responding(&asked, lines, &AskSettings {}).await?;
     let (mut all, mut before) = (Vec::new(), BTreeMap::new());
     for line in &lines {
         let known = line
             .ask(&asked.viewer, At::Leader, &AskSettings {}, ANSWER)
             .await?;
-        for (key, value) in &wanted.values {
+        let old: &mut BTreeMap<_, _> = before.entry(&line.name).or_default();
+        for (key, value) in wanted.of_set(&line.name) {
             let one = known
                 .iter()
-                .find(|one| one.key == *key || one.aliases.contains(key));
+                .find(|one| one.key == key || one.aliases.iter().any(|alias| alias == key));
             let one =
                 one.ok_or_else(|| Problem::not_found(format!("there is no setting {key}")))?;
-            let file = one.file.as_ref().unwrap_or(&one.value);
-            let to = value.as_ref().unwrap_or(file).clone();
-            all.extend(difference(
-                &line.name,
-                key,
-                Some(one.value.clone()),
-                Some(to),
-            ));
-            let old = match &one.file {
-                Some(_) => Value::from(one.value.clone()),
-                None => Value::Null,
+            let to = match value {
+                "" => one.file.as_ref().unwrap_or(&one.value),
+                value => value,
             };
-            before.insert(key.clone(), old);
+            let (from, to) = (Some(one.value.clone()), Some(to.to_owned()));
+            all.extend(difference(&line.name, key, from, to));
+            old.insert(key, (one.source == "set").then(|| one.value.clone()));
         }
     }
     if asked.is_preview() {
         return changes::preview(all, left_out.warnings());
     }
-    let sets = Vec::from_iter(lines.iter().map(|line| line.target()));
-    let values = wanted.values.iter();
-    let values =
-        Vec::from_iter(values.map(|(key, value)| (&key[..], value.as_deref().unwrap_or_default())));
-    let update = update_settings(&asked, &sets, &values)?;
-    left_out.all_accepted(update.await)?;
-    let body = json!({"set": wanted.set, "values": before});
+    let sets = Vec::from_iter(lines.iter().map(|line| [line.target()]));
+    let updates = sets
+        .iter()
+        .map(|set| update_settings(&asked, set, &wanted.of_set(&set[0].name)));
+    let mut responses = Responses::default();
+    for one in join_all(updates.collect::<Result<Vec<_>, _>>()?).await {
+        responses.accepted.extend(one.accepted);
+        responses.failed.extend(one.failed);
+    }
+    left_out.all_accepted(responses)?;
+    let body = json!({"set": wanted.set, "values": {}, "bySet": before});
     let back = Undo::new("PUT", "/settings".to_owned(), body);
     changes::done(Some(back), Vec::new())
 }

@@ -29,6 +29,8 @@ requests! {
         duplicate_window: Option<i32>,
         attributes: Option<BTreeMap<String, String>>,
         sets: Option<Vec<String>>,
+        /// true: a set that lacks the topic does not get it.
+        existing_only: Option<bool>,
     }
 }
 
@@ -67,7 +69,7 @@ impl Wanted {
             config.perm = others | permission(text)?;
         }
         if let Some(attributes) = &self.attributes {
-            config.attributes.clone_from(attributes);
+            changes::change_attributes(&mut config.attributes, attributes);
         }
         if let Some(text) = &self.message_type {
             let key = "message.type".to_owned();
@@ -95,11 +97,8 @@ fn compare(set: &str, before: Option<&TopicConfig>, after: &TopicConfig) -> Vec<
             ("type".to_owned(), type_of(config)),
             ("order".to_owned(), config.order.to_string()),
         ];
-        let others = config
-            .attributes
-            .iter()
-            .filter(|(key, _)| *key != "message.type");
-        all.extend(others.map(|(key, value)| (key.clone(), value.clone())));
+        let others = changes::kept_attributes(&config.attributes);
+        all.extend(others.filter(|(key, _)| key != "message.type"));
         BTreeMap::from_iter(all)
     };
     let old = before.map(values).unwrap_or_default();
@@ -150,9 +149,17 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
             Err(_) => {}
         }
     }
+    changes::check_may_exist(&asked, !existing.is_empty())?;
+    let existing_only = wanted.existing_only == Some(true);
+    if existing_only && lines.iter().all(|line| !existing.contains_key(&line.name)) {
+        return Err(left_out.or_not_found(format!("there is no topic {name}")));
+    }
     let mut changed = existing.clone();
     for line in &lines {
         let before = existing.get(&line.name).cloned();
+        if existing_only && before.is_none() {
+            continue;
+        }
         let start = before.as_ref().or(topic_plan::template(&existing));
         let (set, mut after) = (line.target(), wanted.applied(name, start)?);
         if before.is_none() {
@@ -160,17 +167,6 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
                 .read_queues
                 .or(wanted.write_queues)
                 .unwrap_or(after.read_queue_nums);
-        }
-        if before.is_none()
-            && let Some(start) = start
-        {
-            // A set that has the topic keeps the attributes that a request does not name, so a further set needs them, too.
-            after.attributes = start
-                .attributes
-                .clone()
-                .into_iter()
-                .chain(after.attributes)
-                .collect();
         }
         changed.insert(line.name.clone(), after.clone());
         all.extend(compare(&line.name, before.as_ref(), &after));
@@ -200,27 +196,45 @@ pub async fn put(asked: Asked) -> Result<Reply, Problem> {
         warnings.extend(left_out.warnings());
         return changes::preview(all, warnings);
     }
-    let order = wanted.order == Some(true);
+    let order = wanted.order == Some(true) || sets.iter().any(changes_ordered_queues);
     warnings.extend(warnings_of(
         put_topic(&asked, name, &sets, None, order).await,
         left_out,
     )?);
+    changes::done(undo(name, &wanted, &sets), warnings)
+}
+
+/// Whether the order configuration at the name servers needs another number of queues.
+fn changes_ordered_queues(Change { before, after, .. }: &Change<TopicConfig>) -> bool {
+    after.order && before.as_ref().map(|old| old.write_queue_nums) != Some(after.write_queue_nums)
+}
+
+fn undo(name: &str, wanted: &Wanted, sets: &[Change<TopicConfig>]) -> Option<Undo> {
     let path = format!("/topics/{}", super::encoded(name));
-    let before = Vec::from_iter(sets.into_iter().map(|set| set.before));
-    let back = Undo::to(path, &before, |old| {
-        let mut body = json!({
-            "readQueues": old.read_queue_nums,
-            "writeQueues": old.write_queue_nums,
-            "perm": perm_name(old.perm),
-            "type": type_of(old),
-            "order": old.order,
-        });
-        if wanted.duplicate_window.is_some() {
-            body["duplicateWindow"] = window_of(old).into();
-        }
-        body
-    });
-    changes::done(back, warnings)
+    if sets.iter().all(|change| change.before.is_none()) {
+        return match (&wanted.sets, sets) {
+            (None, _) => Some(Undo::deletion(path)),
+            (Some(_), [one]) => {
+                let set = super::encoded(&one.set.name);
+                Some(Undo::deletion(format!("{path}?set={set}")))
+            }
+            // A deletion covers one set or all.
+            (Some(_), _) => None,
+        };
+    }
+    let fields = |config: &TopicConfig| {
+        json!({
+            "readQueues": config.read_queue_nums,
+            "writeQueues": config.write_queue_nums,
+            "perm": perm_name(config.perm),
+            "type": type_of(config),
+            "order": config.order,
+            "duplicateWindow": window_of(config),
+        })
+    };
+    let mut undo = Undo::of_fields(path, sets, fields).filter(|_| wanted.attributes.is_none())?;
+    undo.body["existingOnly"] = true.into();
+    Some(undo)
 }
 
 /// DELETE /topics/{topic}

@@ -46,6 +46,9 @@ test('a group is found, opened and moved by keys, and the change is taken back',
     await page.keyboard.press('Enter');
     await page.getByRole('button', { name: 'Undo' }).focus();
     await page.keyboard.press('Enter');
+    await page.getByRole('dialog').getByText('Skipped').waitFor();
+    await page.getByRole('dialog').getByRole('button', { name: 'Undo' }).focus();
+    await page.keyboard.press('Enter');
     await page.getByText('Undone.').waitFor();
   });
 });

@@ -73,6 +73,8 @@ test('a group is moved to the start, and back', async () => {
     await press(page, 'Reset', `Offsets of ${GROUP} reset.`);
     await behind.filter({ hasText: /^[1-9]/ }).waitFor();
     await page.getByRole('button', { name: 'Undo' }).click();
+    await page.getByRole('dialog').waitFor();
+    await press(page, 'Undo', 'Undone.');
     await behind.filter({ hasText: /^0/ }).waitFor();
   });
 });
@@ -87,6 +89,8 @@ test('a setting is changed for all sets, and back', async () => {
     await press(page, 'Save', 'fileReservedTime updated.');
     await value.filter({ hasText: '49' }).waitFor();
     await page.getByRole('button', { name: 'Undo' }).click();
+    await page.getByRole('dialog').waitFor();
+    await press(page, 'Undo', 'Undone.');
     await eventually(async () => (await value.innerText()) === before);
   });
 });

@@ -1,7 +1,5 @@
 /** Short notes of what was done, with a button that takes it back. They go by themselves, but not while one reads them. */
 
-import { send } from './api.js';
-import { why } from './answered.js';
 import { redraw } from './redraw.js';
 import { h } from './view.js';
 import { t } from './words.js';
@@ -10,7 +8,7 @@ import { icon } from './icons.js';
 const SHOWN_MS = 8_000;
 const SHOWN_WITH_UNDO_MS = 30_000;
 
-/** @typedef {{id: number, text: string, undo: Api.Request | null, bad: boolean, until: number}} Toast */
+/** @typedef {{id: number, text: string, undo: (() => void) | null, bad: boolean, until: number}} Toast */
 
 /** @type {Toast[]} */
 let shown = [];
@@ -18,7 +16,7 @@ let ids = 0;
 
 /**
  * @param {string} text
- * @param {{undo?: Api.Request | null, bad?: boolean}} [how]
+ * @param {{undo?: (() => void) | null, bad?: boolean}} [how]
  */
 export function toast(text, { undo = null, bad = false } = {}) {
   const now = { id: ++ids, text, undo, bad, until: Date.now() + (undo ? SHOWN_WITH_UNDO_MS : SHOWN_MS) };
@@ -39,17 +37,6 @@ function drop(old) {
   redraw();
 }
 
-/** @param {Toast} done */
-async function takeBack(done) {
-  drop(done);
-  try {
-    const answer = await send(/** @type {Api.Request} */ (done.undo));
-    toast(t('toast.undone'), { undo: answer.undo });
-  } catch (error) {
-    toast(why(/** @type {any} */ (error)), { bad: true });
-  }
-}
-
 export function toasts() {
   return h(
     'div.toasts',
@@ -60,7 +47,7 @@ export function toasts() {
         { key: one.id, class: one.bad && 'bad', 'data-toast': one.id },
         icon(one.bad ? 'bad' : 'good'),
         h('span', one.text),
-        one.undo && h('button', { onclick: () => takeBack(one) }, t('toast.undo')),
+        one.undo && h('button', { onclick: () => (drop(one), one.undo?.()) }, t('toast.undo')),
         h('button.bare', { 'aria-label': t('dialog.close'), onclick: () => drop(one) }, icon('close')),
       ),
     ),

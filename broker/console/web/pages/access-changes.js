@@ -31,10 +31,17 @@ export function changeUser(user) {
       ),
       checkField(t('user.enabled'), form.value.enabled, enabled => form.set({ enabled })),
     ],
-    request: ({ name, password, type, enabled }) =>
-      name && (user || password)
-        ? { method: 'PUT', path: path('users', name), body: { password: password || undefined, type, enabled } }
-        : null,
+    request: (value, edited) => {
+      if (!value.name || !(user || value.password)) return null;
+      const { password, type, enabled } = user ? edited : value;
+      return {
+        method: 'PUT',
+        path: path('users', value.name),
+        body: { password: password || undefined, type, enabled },
+        // Without this header, a new user would replace the password of one who exists.
+        headers: user ? undefined : { 'If-None-Match': '*' },
+      };
+    },
     done: (_, { name }) => t('userChange.done', { user: name }),
   });
 }
@@ -96,8 +103,9 @@ export function changePolicy(policy = {}) {
         hint: t('policy.sourcesHint'),
       }),
     ],
-    request: ({ user, resource, actions, sources, decision }) =>
-      user && /^\w+:./.test(resource) && actions.length
+    // Untouched, the form would give this policy to the sets that have another one.
+    request: ({ user, resource, actions, sources, decision }, edited) =>
+      Object.keys(edited).length && user && /^\w+:./.test(resource) && actions.length
         ? {
             method: 'PUT',
             path: path('policies', user),

@@ -38,13 +38,17 @@ export function changeGroup(group) {
         max: 128,
       }),
     ],
-    request: value =>
-      value.maxRetries === '' || value.retryQueues === ''
+    request: (_, { maxRetries, retryQueues, ...flags }) =>
+      maxRetries === '' || retryQueues === ''
         ? null
         : {
             method: 'PUT',
             path: path('groups', group.name),
-            body: { ...value, maxRetries: Number(value.maxRetries), retryQueues: Number(value.retryQueues) },
+            body: {
+              ...flags,
+              maxRetries: maxRetries && Number(maxRetries),
+              retryQueues: retryQueues && Number(retryQueues),
+            },
           },
     done: () => t('groupSettings.done', { group: group.name }),
   });

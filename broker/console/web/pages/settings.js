@@ -105,11 +105,15 @@ function change(setting) {
       checkField(t('setting.everywhere'), form.value.all, all => form.set({ all })),
       history(setting),
     ],
-    request: ({ value, all, back }) => ({
-      method: 'PUT',
-      path: 'settings',
-      body: { set: all ? '*' : set, values: { [setting.key]: back ? null : value } },
-    }),
+    // Untouched, the form would give the value of this set to all others.
+    request: ({ value, all, back }, edited) =>
+      Object.keys(edited).length
+        ? {
+            method: 'PUT',
+            path: 'settings',
+            body: { set: all ? '*' : set, values: { [setting.key]: back ? null : value } },
+          }
+        : null,
     done: () => t('setting.done', { key: setting.key }),
   });
 }

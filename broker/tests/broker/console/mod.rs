@@ -5,6 +5,7 @@ mod console_admin;
 mod console_changes;
 mod console_gaps;
 pub mod raw_http;
+mod scope;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
