@@ -15,9 +15,10 @@ use raftmq_remoting::body::{BrokerStatsData, BrokerStatsItem};
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::message::NewMessage;
 
+use super::brief::BriefCounts;
 use crate::names::{HALF_TOPIC, SCHEDULE_TOPIC, TIMER_TOPIC, has_system_name};
 
-/// Items of one kind. Further names are counted only in the totals.
+/// Items of one kind. For further names only messages are counted, in [`BriefCounts`].
 pub const MAX_ITEMS: usize = 20_000;
 
 /// Queues of the items of one kind. Further ones are counted only in their topics.
@@ -166,16 +167,18 @@ struct Items {
     queues: AtomicUsize,
     /// There was no room for further items at the last sample.
     was_full: AtomicBool,
+    /// The keys that came while there was no room. They stay there, because a new item would begin with empty windows.
+    brief: BriefCounts,
 }
 
 impl Items {
     fn add(&self, key: &str, messages: u64, bytes: u64) {
-        self.count(key, None, |item, _| item.add(messages, bytes));
+        self.count(key, None, messages, |item, _| item.add(messages, bytes));
     }
 
     /// Counts one message for a key and for its queue.
     fn add_one(&self, (key, queue_id): (&str, i32), bytes: u64) {
-        self.count(key, Some(queue_id), |item, queue| {
+        self.count(key, Some(queue_id), 1, |item, queue| {
             item.add(1, bytes);
             if let Some(queue) = queue {
                 queue.add(1, bytes);
@@ -183,8 +186,15 @@ impl Items {
         });
     }
 
-    /// Runs `count` on the item of a key and on that of its queue. Both are created as long as there is room.
-    fn count(&self, key: &str, queue_id: Option<i32>, count: impl FnOnce(&Item, Option<&Item>)) {
+    /// Runs `count` on the item of a key and on that of its queue. Both are created as long as there is room. A key without an item
+    /// gets only the number of `messages`.
+    fn count(
+        &self,
+        key: &str,
+        queue_id: Option<i32>,
+        messages: u64,
+        count: impl FnOnce(&Item, Option<&Item>),
+    ) {
         let queue_id = queue_id.and_then(|id| usize::try_from(id).ok());
         let queue_id = queue_id.filter(|id| *id <= MAX_QUEUE_ID);
         let is_new = |item: &Item, id: &usize| {
@@ -197,13 +207,18 @@ impl Items {
                 Some(item) if !queue_id.is_some_and(|id| is_new(item, &id)) => {
                     return count(item, queue_id.and_then(|id| item.queue(id)));
                 }
-                None if items.len() >= MAX_ITEMS && !has_reserved_room(key) => return,
+                None if items.len() >= MAX_ITEMS && !has_reserved_room(key) => {
+                    drop(items);
+                    return self.brief.add(key, messages);
+                }
+                None if self.brief.add_if_known(key, messages) => return,
                 _ => {}
             }
         }
         let mut items = self.by_key.write();
         if items.len() >= MAX_ITEMS && !items.contains_key(key) && !has_reserved_room(key) {
-            return;
+            drop(items);
+            return self.brief.add(key, messages);
         }
         let item = items.entry(key.to_owned()).or_default();
         if let Some(id) = queue_id.filter(|id| is_new(item, id)) {
@@ -225,10 +240,15 @@ impl Items {
         drop(items);
         if !self.was_full.swap(is_full, Ordering::Relaxed) && is_full {
             tracing::warn!(
-                "this set counts the rates of at most {MAX_ITEMS} {kind}: further ones show 0. Offsets, lag and totals are not affected"
+                "this set keeps sizes and latencies for at most {MAX_ITEMS} {kind}: for further ones it counts only messages"
             );
         }
         (self.by_key.read().values()).for_each(|item| item.look(tick, now));
+        self.brief.tick(kind, kept);
+    }
+
+    fn view_messages(&self, key: &str) -> Option<BrokerStatsData> {
+        (self.view(key, |look| look.messages)).or_else(|| self.brief.view(key))
     }
 
     fn view(&self, key: &str, of: fn(&ItemSample) -> u64) -> Option<BrokerStatsData> {
@@ -262,12 +282,13 @@ pub struct ItemStats {
 impl ItemStats {
     /// A send to a topic and queue was stored.
     pub fn stored(&self, queue: (&str, i32), messages: u64, bytes: u64, took: Duration) {
-        self.stored.count(queue.0, Some(queue.1), |topic, queue| {
-            topic.add(messages, bytes);
-            if let Some(queue) = queue {
-                queue.add_timed(messages, bytes, took);
-            }
-        });
+        self.stored
+            .count(queue.0, Some(queue.1), messages, |topic, queue| {
+                topic.add(messages, bytes);
+                if let Some(queue) = queue {
+                    queue.add_timed(messages, bytes, took);
+                }
+            });
         self.broker_stored.add(messages, bytes);
         if !has_system_name(queue.0) {
             self.users_stored.add(messages, bytes);
@@ -296,7 +317,7 @@ impl ItemStats {
     /// A pull has read messages of a topic and queue.
     pub fn read(&self, queue: (&str, i32), group: &str, count: (u64, u64), took: Duration) {
         let (key, (messages, bytes)) = (pair(queue.0, group), count);
-        self.pulled.count(&key, Some(queue.1), |_, queue| {
+        self.pulled.count(&key, Some(queue.1), 0, |_, queue| {
             if let Some(queue) = queue {
                 queue.add_timed(messages, bytes, took);
             }
@@ -352,17 +373,17 @@ impl ItemStats {
         let (second, third) = rest.split_once('@').unwrap_or((rest, ""));
         let of_pulls = |of| self.pulled.view_queue((&pair(first, third), second), of);
         match name {
-            "TOPIC_PUT_NUMS" => self.stored.view(key, messages),
+            "TOPIC_PUT_NUMS" => self.stored.view_messages(key),
             "TOPIC_PUT_SIZE" => self.stored.view(key, bytes),
             "QUEUE_PUT_NUMS" => self.stored.view_queue((first, rest), messages),
             "QUEUE_PUT_SIZE" => self.stored.view_queue((first, rest), bytes),
             "TOPIC_PUT_LATENCY" => self.stored.view_queue((rest, first), millis),
-            "GROUP_GET_NUMS" => self.pulled.view(key, messages),
+            "GROUP_GET_NUMS" => self.pulled.view_messages(key),
             "GROUP_GET_SIZE" => self.pulled.view(key, bytes),
             "QUEUE_GET_NUMS" => of_pulls(messages),
             "QUEUE_GET_SIZE" => of_pulls(bytes),
             "GROUP_GET_LATENCY" => self.pulled.view_queue((rest, first), millis),
-            "SNDBCK_PUT_NUMS" => self.sent_back.view(key, messages),
+            "SNDBCK_PUT_NUMS" => self.sent_back.view_messages(key),
             "BROKER_PUT_NUMS" => own(&self.broker_stored),
             "BROKER_GET_NUMS" => own(&self.broker_pulled),
             "BROKER_PUT_NUMS_WITHOUT_SYSTEM_TOPIC" => own(&self.users_stored),
@@ -380,14 +401,17 @@ impl ItemStats {
     /// Messages of each topic sent to all groups a second, over the last minute.
     pub fn out_rates(&self) -> HashMap<String, f64> {
         let mut rates: HashMap<String, f64> = HashMap::default();
-        for (key, item) in self.pulled.by_key.read().iter() {
+        let mut add = |key: &str, rate: f64| {
             // No topic has this character.
-            let topic = key.split_once('@').map_or(key.as_str(), |(topic, _)| topic);
-            let rate = item.view(|look| look.messages).stats_minute.tps;
+            let topic = key.split_once('@').map_or(key, |(topic, _)| topic);
             if rate > 0.0 {
                 *rates.entry(topic.to_owned()).or_default() += rate;
             }
+        };
+        for (key, item) in self.pulled.by_key.read().iter() {
+            add(key, item.view(|look| look.messages).stats_minute.tps);
         }
+        self.pulled.brief.each_rate(add);
         rates
     }
 
@@ -445,7 +469,8 @@ mod tests {
         assert_eq!(sum("TOPIC_PUT_NUMS", "t0"), Some(1));
         assert_eq!(sum("TOPIC_PUT_SIZE", "t0"), Some(10));
         let beyond = format!("t{MAX_ITEMS}");
-        assert_eq!(sum("TOPIC_PUT_NUMS", &beyond), None);
+        assert_eq!(sum("TOPIC_PUT_NUMS", &beyond), Some(1));
+        assert_eq!(sum("TOPIC_PUT_SIZE", &beyond), None);
         assert_eq!(sum("GROUP_GET_NUMS", "t0@g"), Some(2));
         assert_eq!(sum("GROUP_GET_SIZE", "t0@g"), Some(20));
         assert_eq!(sum("QUEUE_PUT_SIZE", "t0@0"), Some(10));

@@ -1,5 +1,6 @@
 //! Counters, for Prometheus under RocketMQ 5's names and for GET_BROKER_RUNTIME_INFO. Each metric has a row in [`explained`].
 
+mod brief;
 pub mod explained;
 pub mod exporter;
 pub mod items;

@@ -1,4 +1,4 @@
-//! The log says when the rates of further topics and groups are not counted.
+//! Beyond the bound of detailed statistics only messages are counted, and the log says so.
 
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
@@ -29,6 +29,28 @@ impl Subscriber for Warnings {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
     fn enter(&self, _: &Id) {}
     fn exit(&self, _: &Id) {}
+}
+
+#[test]
+fn topics_beyond_the_bound_have_their_rates() {
+    let stats = ItemStats::default();
+    for n in 0..MAX_ITEMS {
+        stats.stored((&format!("t{n}"), 0), 1, 10, Duration::ZERO);
+        stats.pulled(&format!("t{n}"), "g", 1, 10);
+    }
+    stats.stored(("late", 0), 30, 300, Duration::ZERO);
+    stats.pulled("late", "g", 20, 200);
+    stats.look(|topic| topic == "late", |_| true);
+    assert_eq!(stats.put_tps("late"), 3.0);
+    assert_eq!(stats.get_tps("late", "g"), 2.0);
+    assert_eq!(stats.out_rates().get("late"), Some(&2.0));
+
+    // Its counts go on when the others have made room.
+    stats.stored(("late", 0), 10, 100, Duration::ZERO);
+    stats.look(|_| true, |_| true);
+    let counts = stats.view("TOPIC_PUT_NUMS", "late", "").unwrap();
+    assert_eq!((counts.stats_minute.tps, counts.stats_day.sum), (2.0, 40));
+    assert!(stats.view("TOPIC_PUT_SIZE", "late", "").is_none());
 }
 
 #[test]
