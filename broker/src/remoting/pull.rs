@@ -37,6 +37,9 @@ const MAX_SUSPEND: Duration = Duration::from_secs(60);
 /// Requests up to this size are held as they are, bytes; what is longer shares its memory with fields nobody reads.
 const HELD_AS_IT_IS: usize = 4 << 10;
 
+/// The bit of `sysFlag` that marks a lite pull. Clients of RocketMQ 4 have no request code for it.
+const LITE_FLAG: i32 = 0x10;
+
 /// PULL_MESSAGE, LITE_PULL_MESSAGE.
 pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
     if call.has_offset_commit() && door.commit_may_be_stale(&call) {
@@ -60,6 +63,15 @@ pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
     if leads && !set.replica.is_serving() {
         return door.failed(waiting.call, Failure::NoLease);
     }
+    let (group, topic, id) = (&header.consumer_group, &header.topic, header.queue_id);
+    let is_lite =
+        waiting.call.cmd.code == request::LITE_PULL_MESSAGE || header.sys_flag & LITE_FLAG != 0;
+    let may_start = is_lite && set.state().offset(group, topic, id).is_none();
+    // The leader has to see the first pull.
+    if may_start && !leads && !is_lone_slave {
+        return waiting.pass_on();
+    }
+    let start = (may_start && leads).then(|| (group.clone(), topic.clone(), header.queue_offset));
     let commits = header.sys_flag & flag::COMMIT_OFFSET != 0;
     let commit = commits.then(|| {
         let (group, topic) = (header.consumer_group.clone(), header.topic.clone());
@@ -71,6 +83,9 @@ pub fn pull(door: &Arc<Door>, mut call: Call, local: LocalState) {
         Err(_) if !leads && !is_lone_slave => return waiting.pass_on(),
         Err(refused) => return refuse(waiting.call, refused),
     };
+    if let Some((group, topic, offset)) = start {
+        (door.offsets).store_lite_start(waiting.call.client, (&group, &topic, id), offset);
+    }
     if let Some((group, topic, queue_id, offset)) = commit {
         if leads {
             let (queue, from) = ((&*group, &*topic, queue_id), Some(waiting.call.client));

@@ -11,6 +11,7 @@ pub mod by_tag;
 pub mod check;
 pub mod give_back;
 pub mod lag;
+mod lite_starts;
 pub mod locks;
 pub mod offsets;
 pub mod pop;

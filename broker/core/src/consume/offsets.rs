@@ -23,6 +23,7 @@ use raftmq_store::{Command, OffsetCommit, storable};
 use tokio::sync::oneshot;
 
 use super::after_jump::AfterJump;
+use super::lite_starts::LiteStarts;
 use super::slave_offsets::SlaveOffsets;
 use crate::clients::Clients;
 use crate::failure::{Failure, Reason, Refusal};
@@ -63,6 +64,7 @@ pub struct Offsets {
     /// Commits that this replica took as a slave without its master.
     pub of_slave: Arc<SlaveOffsets>,
     pub after_jump: AfterJump,
+    pub(super) lite_starts: LiteStarts,
     /// Commits that are not proposed yet.
     pending: Mutex<PendingCommits>,
     /// Proposals of commits that are not applied yet.
@@ -84,6 +86,7 @@ impl Offsets {
         Self {
             of_slave: Arc::new(SlaveOffsets::open(set.clone())),
             after_jump: AfterJump::new(set.clone(), clients.clone()),
+            lite_starts: LiteStarts::default(),
             set,
             clients,
             pending: Mutex::default(),

@@ -1,6 +1,8 @@
 //! Groups that lose unconsumed messages are reported, before and after the deletion. The tests with a bucket are in `expiry` and
 //! `tiered_uploads`.
 
+mod uncommon;
+
 use std::collections::BTreeMap;
 
 use raftmq_broker::config::MetricsExporter;

@@ -10,6 +10,7 @@ use ahash::HashMap;
 use raftmq_remoting::offset_jump::count_at_least;
 
 use crate::set::BrokerSet;
+use crate::set::read::expiring::first_stored;
 
 /// The offsets of a queue that have no message.
 #[derive(Default, PartialEq)]
@@ -69,25 +70,32 @@ pub(super) type Deleted = HashMap<Arc<str>, HashMap<i32, DeletedOffsets>>;
 pub(super) struct QueueStarts(HashMap<(Arc<str>, i32), QueueStart>);
 
 impl QueueStarts {
-    /// Reads no file.
-    pub(super) fn of(set: &BrokerSet) -> Self {
-        let queues = set.replica.queue_names().into_iter();
-        let starts = queues.filter_map(|(topic, id)| {
+    /// The queues as they are when they have followed the log to `log_start`. It reads their files if they have not, and
+    /// returns `None` if that fails.
+    pub(super) fn of(set: &BrokerSet, log_start: u64) -> Option<Self> {
+        let mut starts = HashMap::default();
+        for (topic, id) in set.replica.queue_names() {
             // The gaps are read first, because a trim forgets those that it passes.
             let gaps = set.replica.queue_gaps(&topic, id);
             let local_first = match gaps.is_empty() {
                 true => 0,
                 false => set.local_queue_range(&topic, id).0,
             };
+            let first = match set.replica.queues_start() < log_start {
+                true => (set.replica).first_offset(&topic, id, first_stored(set, &topic, id).ok()?),
+                false => set.queue_range(&topic, id).0,
+            };
             let start = QueueStart {
-                first: set.queue_range(&topic, id).0,
+                first,
                 origin: set.in_successor(&topic, id, 0),
                 cold_gaps: gaps.partition_point(|gap| gap.end <= local_first),
                 gaps,
             };
-            (start != QueueStart::default()).then_some(((topic, id), start))
-        });
-        Self(starts.collect())
+            if start != QueueStart::default() {
+                starts.insert((topic, id), start);
+            }
+        }
+        Some(Self(starts))
     }
 
     pub(super) fn deleted_since(&self, before: &Self) -> Deleted {

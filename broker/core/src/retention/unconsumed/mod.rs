@@ -31,6 +31,8 @@ pub(super) use losses::Losses;
 
 /// The time between two checks whether anything was deleted. A check reads two counters.
 const POLL: Duration = Duration::from_millis(500);
+/// The queues follow the log within this time, unless the disk is too full for that.
+const FOLLOW: Duration = Duration::from_secs(2);
 /// The queues are also compared after this time without a deletion, so that jumps of their offsets are known before they are trimmed.
 const QUIET: Duration = Duration::from_secs(30);
 /// One comparison looks at so many unacknowledged pops.
@@ -41,15 +43,23 @@ const MAX_LOGGED: usize = 20;
 /// The queues at one moment.
 struct Sample {
     taken: Instant,
-    /// The deletions so far, and the position to which the consume queues have followed the log.
-    progress: (DeletionCount, u64),
+    progress: Progress,
     /// An import begins its queues where the other broker's queues begin, which deletes nothing.
     is_importing: bool,
     queues: QueueStarts,
 }
 
-fn progress(set: &BrokerSet) -> (DeletionCount, u64) {
-    (set.state().deletion_count(), set.replica.queues_start())
+/// The deletions so far, and the position in the log at which the queues are taken to begin.
+type Progress = (DeletionCount, u64);
+
+/// `behind` is the time since which the queues have not followed the log. Consumers pass the deleted messages meanwhile, so a
+/// long wait for the queues would miss their losses.
+fn progress(set: &BrokerSet, behind: &mut Option<Instant>) -> Progress {
+    let count = set.state().deletion_count();
+    let (queues, log) = (set.replica.queues_start(), set.replica.local_start());
+    *behind = (queues < log).then(|| behind.unwrap_or_else(Instant::now));
+    let is_late = behind.is_some_and(|since| since.elapsed() >= FOLLOW);
+    (count, if is_late { log } else { queues })
 }
 
 /// Whether this replica's queues begin where those of the set begin.
@@ -61,10 +71,11 @@ fn knows_queues(set: &BrokerSet) -> bool {
 pub async fn run(retention: Arc<Retention>, clients: Arc<Clients>) {
     let set = &retention.set;
     let mut last: Option<Sample> = None;
-    let mut changed = (progress(set), Instant::now());
+    let mut behind = None;
+    let mut changed = (progress(set, &mut behind), Instant::now());
     loop {
         tokio::time::sleep(POLL).await;
-        let now = progress(set);
+        let now = progress(set, &mut behind);
         if now != changed.0 {
             changed = (now, Instant::now());
         }
@@ -73,7 +84,7 @@ pub async fn run(retention: Arc<Retention>, clients: Arc<Clients>) {
         let is_due = last.as_ref().is_none_or(is_due);
         if is_due && knows_queues(set) {
             let (retention, clients, before) = (retention.clone(), clients.clone(), last.take());
-            let compared = blocking(move || compare(&retention, &clients, before));
+            let compared = blocking(move || compare(&retention, &clients, before, now));
             last = compared.await.flatten();
         }
         if is_due && is_settled {
@@ -83,13 +94,22 @@ pub async fn run(retention: Arc<Retention>, clients: Arc<Clients>) {
 }
 
 /// Counts the losses since the sample `before`, and returns the sample for the next comparison.
-fn compare(retention: &Retention, clients: &Clients, before: Option<Sample>) -> Option<Sample> {
+fn compare(
+    retention: &Retention,
+    clients: &Clients,
+    before: Option<Sample>,
+    progress: Progress,
+) -> Option<Sample> {
     let set = &retention.set;
+    let (taken, is_importing) = (Instant::now(), set.state().is_importing());
+    let Some(queues) = QueueStarts::of(set, progress.1) else {
+        return before;
+    };
     let sample = Sample {
-        taken: Instant::now(),
-        progress: progress(set),
-        is_importing: set.state().is_importing(),
-        queues: QueueStarts::of(set),
+        taken,
+        progress,
+        is_importing,
+        queues,
     };
     if !knows_queues(set) {
         return before;
