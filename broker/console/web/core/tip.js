@@ -37,7 +37,8 @@ function hide() {
 
 export function startTips() {
   addEventListener('pointerover', show);
-  addEventListener('focusin', show);
+  // A menu that closes moves the focus, and no other popover may open until it has finished.
+  addEventListener('focusin', event => setTimeout(() => event.target === document.activeElement && show(event)));
   addEventListener('focusout', hide);
   addEventListener('scroll', hide, true);
   addEventListener('keydown', event => event.key === 'Escape' && hide());
