@@ -73,13 +73,19 @@ impl Services {
         let clients = Arc::new(Clients::new(set.clone()));
         let locks = Arc::new(QueueLocks::default());
         let offsets = Arc::new(Offsets::new(set.clone(), clients.clone()));
+        let pops = Arc::new(Pops::new(set.clone(), clients.clone()));
         let timers = Arc::new(Timers::new(set.clone()));
         let transactions = Arc::new(Transactions::new(set.clone(), clients.clone()));
         Ok(Self {
             access,
             attach: Arc::new(Attach::new(set.clone())),
-            pulls: Arc::new(Pulls::new(set.clone(), clients.clone(), offsets.clone())),
-            pops: Arc::new(Pops::new(set.clone(), clients.clone())),
+            pulls: Arc::new(Pulls::new(
+                set.clone(),
+                clients.clone(),
+                offsets.clone(),
+                pops.clone(),
+            )),
+            pops,
             produce: Arc::new(Produce::new(set.clone(), timers.clone(), locks.clone())),
             retention: Arc::new(Retention::new(
                 set.clone(),

@@ -6,6 +6,7 @@ use raftmq_store::time_index::Boundary;
 use serde::{Deserialize, Serialize};
 
 use super::views::question::question;
+use crate::consume::pop::blocked_queues::blocking_pops;
 use crate::consume::skipped_retries::SkippedRetries;
 use crate::failure::Failure;
 use crate::set::read::expiring;
@@ -37,7 +38,7 @@ question! {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct QueueTarget {
     pub queue: i32,
-    /// The group's offset; None: it has none.
+    /// The group's offset, or the first message that blocks its ordered queue; None: it has no offset.
     pub committed: Option<i64>,
     pub first: i64,
     pub to: i64,
@@ -88,10 +89,17 @@ pub fn targets(lookup: &Lookup, asked: &AskReset) -> Result<Option<Vec<QueueTarg
             }
         };
         // No error ends the pass, so that the cold queues are searched at the same time.
-        let committed = names
-            .iter()
-            .filter_map(|name| set.state().offset(name, topic, queue))
-            .min();
+        let position = |name: &String| {
+            let offset = set.state().offset(name, topic, queue)?;
+            // `retries` has the blocking messages already.
+            let pops = (retries == 0).then(|| blocking_pops(set, name, (topic, queue)));
+            let blocking = pops
+                .iter()
+                .flatten()
+                .flat_map(|(id, one)| one.offsets(id.start));
+            Some(blocking.fold(offset, i64::min))
+        };
+        let committed = names.iter().filter_map(position).min();
         let between =
             |from: i64, to: i64| set.count_messages(topic, queue, from.min(to)..from.max(to));
         found.push(to.map(|to| QueueTarget {

@@ -5,7 +5,10 @@
 //! at any leader, sends it to the new offset. A command removes the mark when the consumer pulls there, or has ignored
 //! several such responses. So a consumer whose response is lost finds the mark, and is sent there once more.
 //!
-//! Without that setting the consumers get the new offsets ([`Notice::ResetOffsets`]), and commit them.
+//! Messages that block an ordered queue and lie before the new offset are given up ([`super::pop::blocked_queues`]).
+//!
+//! Without that setting the consumers get the new offsets ([`Notice::ResetOffsets`]), and commit them. They cannot free a
+//! blocked queue, so the broker still does that reset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,7 +19,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use raftmq_raft::Boundary;
 use raftmq_remoting::version;
 use raftmq_store::OffsetCommit;
+use tokio::sync::oneshot;
 
+use super::pop::blocked_queues::blocking_pops;
 use super::pull::Pulls;
 use super::skipped_retries::SkippedRetries;
 use crate::clients::line::{Notice, OffsetReset};
@@ -63,14 +68,15 @@ where
         Ok(lease) => lease,
         Err(failure) => return done(Err(failure)),
     };
-    let server_side = set.config().server_side_reset || set.broadcasts(&asked.group);
+    let is_blocked = |id| !blocking_pops(&set, &asked.group, (&asked.topic, id)).is_empty();
+    let may_skip = asked.force || asked.offset.is_some_and(|offset| offset >= 0);
+    let server_side = set.config().server_side_reset
+        || set.broadcasts(&asked.group)
+        || may_skip && set.read_queues(&asked.topic).any(is_blocked);
     let shared = pulls.clone();
     let work = move |done: F| async move {
         match server_side {
-            true => match prepare(&shared.set, &asked, deadline).await {
-                Ok(targets) => store(&shared, &asked, targets, deadline, done),
-                Err(failure) => done(Err(failure)),
-            },
+            true => done(store(&shared, &asked, deadline).await),
             false => {
                 let targets = tell(&shared.set, &shared.clients, &asked).await;
                 done(targets.map(|targets| (lease, targets)));
@@ -90,13 +96,12 @@ fn refused<T>(reason: Reason, remark: String) -> Result<T, Failure> {
     Err(Refusal::new(reason, remark).into())
 }
 
-fn store(
+async fn store(
     pulls: &Arc<Pulls>,
     asked: &ResetRequest,
-    targets: NewOffsets,
     deadline: Instant,
-    done: impl FnOnce(Result<(Confirmed, NewOffsets), Failure>) + Send + 'static,
-) {
+) -> Result<(Confirmed, NewOffsets), Failure> {
+    let targets = prepare(&pulls.set, asked, deadline).await?;
     let mut commits = Vec::new();
     for group in pulls.set.names_to_reset(&asked.group, &asked.topic) {
         commits.extend(targets.iter().map(|&(queue_id, offset)| OffsetCommit {
@@ -111,20 +116,23 @@ fn store(
             "the group {} broadcasts, and has no member in {}: a new member always starts at the end",
             asked.group, asked.topic
         );
-        return done(refused(Reason::Other, remark));
+        return refused(Reason::Other, remark);
     }
     tracing::info!(topic = %asked.topic, group = %asked.group, ?targets, "consumer offsets are reset");
-    let (shared, group, topic) = (pulls.clone(), asked.group.clone(), asked.topic.clone());
+    let (done, stored) = oneshot::channel();
+    (pulls.offsets).assign(commits, true, deadline, |result| drop(done.send(result)));
+    let confirmed = stored.await.unwrap_or(Err(Failure::NotMaster))?;
+    let (group, topic) = (&asked.group, &asked.topic);
+    // Their next answer sends them to the new offset.
+    for (queue_id, _) in &targets {
+        pulls.wake_for_reset(group, topic, *queue_id);
+    }
+    // Only now, because a free queue would go on at its old offset.
     pulls
-        .offsets
-        .assign(commits, true, deadline, move |stored| {
-            if stored.is_ok() {
-                // Their next answer sends them to the new offset.
-                let queues = targets.iter().map(|(queue_id, _)| *queue_id);
-                queues.for_each(|queue_id| shared.wake_for_reset(&group, &topic, queue_id));
-            }
-            done(stored.map(|confirmed| (confirmed, targets)))
-        });
+        .pops
+        .free_queues(group, topic, &targets, deadline)
+        .await?;
+    Ok((confirmed, targets))
 }
 
 /// Returns the new offsets of the queues. A skip to the end of the whole topic first gives up the group's retries.

@@ -1,7 +1,8 @@
 //! The retries that a group gives up when an administrator lets it skip to the end of a topic.
 //!
 //! The offsets of a group that pops are behind its unacknowledged messages already. Those are in flight or in a retry topic,
-//! and would come back after the skip. A reset to a time leaves them alone: it may be meant to consume more, not less.
+//! and would come back after the skip. A reset to a time may be meant to consume more, not less. So it gives up only messages that
+//! block an ordered queue.
 
 use std::time::Instant;
 

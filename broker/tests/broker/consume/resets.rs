@@ -8,9 +8,10 @@ use raftmq_remoting::command::{LanguageCode, RemotingCommand};
 use raftmq_remoting::header::PullMessageResponseHeader;
 
 use crate::clients::answering::{Answering, NEW, silent};
+use crate::console;
 use crate::harness::{
     Client, Cluster, LONG_HOLD_MS, Pull, ResponseExt, Send, TIMEOUT, TestBroker, command,
-    eventually, header, held_pulls, offset_commit, remark, text,
+    eventually, got, header, held_pulls, offset_commit, pop, remark, text, with_console,
 };
 
 fn reset<'a>(time: &'a str, more: &[(&'a str, &'a str)]) -> RemotingCommand {
@@ -436,4 +437,49 @@ async fn a_reset_of_what_is_deleted_is_forgotten() {
     assert_eq!(table(&client.invoke(reset("0", &one)).await), [(0, 1)]);
     client.delete_topic("T").await;
     assert_eq!(state.reset_count(), 0);
+}
+
+/// Pops in order, and acknowledges nothing.
+async fn pop_in_order(client: &Client) -> Vec<String> {
+    let request = pop(&[("order", "true"), ("pollTime", "5000")]);
+    let popped = got(&client.invoke(request).await);
+    popped.into_iter().map(|one| one.message.body).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_reset_past_a_poisonous_message_frees_its_ordered_queue() {
+    let broker = TestBroker::start().await;
+    broker.create_group("G").await;
+    let (future, one_queue) = ("4000000000000", [("queueId", "0")]);
+    for (time, more) in [(future, &[][..]), (future, &one_queue), ("-1", &one_queue)] {
+        broker.send("T", "poison").await;
+        assert_eq!(pop_in_order(&broker).await, ["poison"], "{time} {more:?}");
+        broker.invoke_ok(reset(time, more)).await;
+    }
+    assert_eq!(broker.service().set().state().popped().messages(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_console_skips_a_poisonous_message_and_previews_that() {
+    for server_side in [true, false] {
+        let broker = TestBroker::start_with(move |config| {
+            with_console(config);
+            config.server_side_reset = server_side;
+        })
+        .await;
+        filled(&broker.client, &broker).await;
+        assert_eq!(pop_in_order(&broker).await, ["a", "b", "c", "d"]);
+        let queue = serde_json::json!({"set": "broker-a", "queue": 0, "offset": "1"});
+        let wanted = serde_json::json!({"topic": "T", "to": {"offsets": [queue]}});
+        let change = |path| console::change(broker.service(), path, wanted.clone());
+        let preview = change("POST /groups/G/reset?preview=true").await;
+        let counts = [
+            &preview["skipped"],
+            &preview["again"],
+            &preview["queues"][0]["from"],
+        ];
+        assert_eq!(counts, ["1", "0", "0"]);
+        change("POST /groups/G/reset").await;
+        assert_eq!(pop_in_order(&broker).await, ["b", "c", "d"]);
+    }
 }

@@ -324,13 +324,11 @@ async fn messages_that_a_live_consumer_gives_back_come_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reset_frees_the_messages_from_its_offset_on() {
+async fn a_reset_frees_a_queue_from_the_messages_that_a_consumer_holds() {
     let set = Set::start().await;
     let (mut first, mut second) = (set.connect("a").await, set.connect("b").await);
-    let messages = first.receive().await;
+    first.receive().await;
     set.reset("5").await;
-    second.gets_nothing().await;
-    first.ack(&messages[..5]).await;
     assert_eq!(second.receive().await[0].body, "5");
     set.reset("0").await;
     first.consumes_in_order_from(0).await;
@@ -342,5 +340,5 @@ async fn a_reset_into_the_messages_of_a_dead_consumer_keeps_the_order() {
     set.connect("a").await.receive().await;
     set.reset("5").await;
     set.pass_invisible_time().await;
-    set.connect("b").await.consumes_in_order_from(0).await;
+    set.connect("b").await.consumes_in_order_from(5).await;
 }

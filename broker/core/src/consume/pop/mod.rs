@@ -17,6 +17,7 @@
 mod ack;
 mod auto_renewal;
 pub mod backlog;
+pub(crate) mod blocked_queues;
 mod bury;
 mod claims;
 mod cold;

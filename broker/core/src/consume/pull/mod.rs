@@ -21,6 +21,7 @@ use raftmq_store::StoreError;
 
 use super::check::{ConsumerCheck, ConsumerRefusal, ForbiddenType, ReadKind, unreadable};
 use super::offsets::Offsets;
+use super::pop::Pops;
 use super::replica_choice::ReplicaChoice;
 use super::waiting::{ConsumerRequest, WaitingConsumers};
 use crate::clients::Clients;
@@ -44,18 +45,26 @@ pub struct Pulls {
     pub(super) set: Arc<BrokerSet>,
     pub(super) clients: Arc<Clients>,
     pub(super) offsets: Arc<Offsets>,
+    /// A reset concerns the pops of its group, too.
+    pub(super) pops: Arc<Pops>,
     pub replicas: ReplicaChoice,
     pub waiting: WaitingConsumers<WaitingPull>,
     reset_pulls: ResetPulls,
 }
 
 impl Pulls {
-    pub fn new(set: Arc<BrokerSet>, clients: Arc<Clients>, offsets: Arc<Offsets>) -> Self {
+    pub fn new(
+        set: Arc<BrokerSet>,
+        clients: Arc<Clients>,
+        offsets: Arc<Offsets>,
+        pops: Arc<Pops>,
+    ) -> Self {
         Self {
             replicas: ReplicaChoice::new(set.clone()),
             set,
             clients,
             offsets,
+            pops,
             waiting: waiting::waiting_pulls(),
             reset_pulls: ResetPulls::default(),
         }
