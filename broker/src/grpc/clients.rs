@@ -131,6 +131,14 @@ impl GrpcDoor {
         }
     }
 
+    /// Whether a client is connected with settings that name no topic, as Rust's simple consumer is.
+    pub fn states_no_subscriptions(&self, caller: &Caller) -> bool {
+        self.sessions.of(caller).iter().any(|session| {
+            let data = session.said.lock();
+            (data.consumer_data_set.iter()).any(|one| one.subscription_data_set.is_empty())
+        })
+    }
+
     fn beat(&self, caller: &Caller, session: &Session) -> Result<(), Refused> {
         let mut data = session.said.lock().clone();
         for consumer in &mut data.consumer_data_set {

@@ -113,8 +113,12 @@ async fn hand_out(
         (kind.to_owned(), filter.expression.clone())
     });
     let expression = expression.filter(|(_, text)| !text.is_empty());
+    door.update_filter(caller, &topic, asked.filter_expression.as_ref());
+    if door.states_no_subscriptions(caller) {
+        (door.pops).note_unstated_filter(&group, &topic, &caller.client_id, expression.as_ref());
+    }
     if asked.long_polling_timeout == Some(RENEW_FILTER) {
-        door.pops.renew_filter(&group, &topic, expression);
+        door.pops.renew_filter(&group, &topic, expression.as_ref());
         return Err(Refused::new(Code::MessageNotFound, "no new message"));
     }
     let wish_ms = asked.invisible_duration.as_ref().map_or(0, length);
@@ -152,7 +156,6 @@ async fn hand_out(
         bytes: caller.bytes,
     };
     door.set.note_group_request(&group, &topic, caller.arrived);
-    door.update_filter(caller, &topic, asked.filter_expression.as_ref());
     door.pops.run(request, Box::new(poll));
     let handed = hears.await.map_err(|_| Refused::Elsewhere)??;
     match handed {

@@ -150,11 +150,21 @@ pub fn render(services: &Services) -> String {
     consumer_gauges(&set.config(), GAUGES, rows)
 }
 
-/// Sets the gauge of recent losses. Every replica has it, because each one forgets at a restart.
+/// Sets the gauges of recent losses. Every replica has them, because each one forgets at a restart.
 pub fn observe_losses(services: &Services) {
     for loss in services.retention.recent_losses() {
         let labels = [("topic", loss.topic), ("consumer_group", loss.group)];
         gauge!("raftmq_consumer_lost_messages", &labels).set(loss.messages as f64);
+    }
+    for (reason, rows) in services.pops.skipped_messages() {
+        for row in rows {
+            let labels = [
+                ("topic", row.topic),
+                ("consumer_group", row.group),
+                ("reason", reason.to_owned()),
+            ];
+            gauge!("raftmq_consumer_skipped_messages", &labels).set(row.messages as f64);
+        }
     }
 }
 

@@ -192,7 +192,10 @@ fn pass(door: &Arc<Door>, call: Call, local: LocalState, lookup: &Lookup) -> Opt
             door,
             call,
             |_| Reads::Cluster,
-            |door, _| Ok(written(&door.retention.unconsumed(&door.clients, lookup))),
+            |door, _| {
+                let deletions = door.retention.unconsumed(&door.clients, lookup);
+                Ok(written(&door.pops.report(deletions)))
+            },
         ),
         AskTopic::NAME => answer::<AskTopic>(
             door,

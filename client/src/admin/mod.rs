@@ -161,8 +161,17 @@ impl Admin {
 
     /// Asks one replica which groups have lost unconsumed messages, or are about to.
     pub async fn unconsumed_at(&self, addr: &str) -> Result<UnconsumedReport, ClientError> {
+        self.report_at(addr, UnconsumedReport::QUESTION).await
+    }
+
+    /// As [`Self::question_at`] without parameters, but the replica at `addr` responds itself.
+    pub async fn report_at<T: DeserializeOwned>(
+        &self,
+        addr: &str,
+        name: &str,
+    ) -> Result<T, ClientError> {
         let cmd = RemotingCommand::request(request_code::ADMIN_QUESTION)
-            .with_ext("question", UnconsumedReport::QUESTION)
+            .with_ext("question", name)
             .with_body(b"{}".to_vec());
         self.fetch(addr, cmd).await
     }

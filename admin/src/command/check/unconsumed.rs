@@ -2,6 +2,8 @@
 //!
 //! Every replica counts by itself and forgets at a restart, so all are asked, and the highest number of a set counts.
 
+mod skipped;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -9,13 +11,24 @@ use raftmq_client::Admin;
 use raftmq_client::admin::health::duration;
 use raftmq_remoting::body::{RaftStatus, UnconsumedReport};
 use raftmq_remoting::layout::majority_of;
+use serde::Deserialize;
 
 use super::{Finding, Level};
 use crate::sets::told;
 use crate::words::counted;
+use skipped::SkipReport;
 
 /// Findings about losses, and as many about risks.
 const MAX_FINDINGS: usize = 20;
+
+/// One replica's response.
+#[derive(Deserialize)]
+struct Response {
+    #[serde(flatten)]
+    deletions: UnconsumedReport,
+    #[serde(flatten)]
+    skips: SkipReport,
+}
 
 /// The reports of those replicas of a set on whose copies it relies.
 struct SetReports<'a> {
@@ -43,6 +56,11 @@ impl<'a> Row<'a> {
         self.least_ms = self.least_ms.into_iter().chain(ms).min();
     }
 
+    fn add_up(&mut self, set: &'a str, messages: i64, ms: i64) {
+        let before = self.by_set.get(set).copied().unwrap_or(0);
+        self.add(set, before.saturating_add(messages), Some(ms));
+    }
+
     fn messages(&self) -> i64 {
         self.by_set.values().copied().fold(0, i64::saturating_add)
     }
@@ -57,14 +75,20 @@ impl<'a> Row<'a> {
 }
 
 pub async fn look(admin: &Admin, statuses: &[RaftStatus]) -> Vec<Finding> {
-    let (mut findings, mut sets) = (Vec::new(), Vec::new());
+    let (mut findings, mut sets, mut skips) = (Vec::new(), Vec::new(), Vec::new());
     for status in statuses {
         let replicas = status.replicas.iter();
         let copies = replicas.filter(|replica| status.layout().copies().contains(replica.node_id));
         let (mut reports, mut error) = (Vec::new(), None);
         for replica in copies.clone().filter(|replica| replica.reachable) {
-            match admin.unconsumed_at(&replica.client_addr).await {
-                Ok(report) => reports.push(report),
+            match admin
+                .report_at::<Response>(&replica.client_addr, UnconsumedReport::QUESTION)
+                .await
+            {
+                Ok(response) => {
+                    reports.push(response.deletions);
+                    skips.push((status.set.as_str(), response.skips));
+                }
                 Err(e) => error = Some(told(&e)),
             }
         }
@@ -81,6 +105,7 @@ pub async fn look(admin: &Admin, statuses: &[RaftStatus]) -> Vec<Finding> {
         });
     }
     findings.extend(judge(&sets));
+    findings.extend(skipped::judge(&skips));
     findings
 }
 

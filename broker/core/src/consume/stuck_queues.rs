@@ -1,7 +1,7 @@
 //! Finds the queues in which a connected group does not get past one message.
 //!
-//! That happens to a push consumer that pulls, and to every consumer that pops in order. Other pops block no queue, and a pull
-//! consumer commits whenever its application likes.
+//! That happens to a push consumer that pulls, and to every consumer that pops in order. Other pops block a queue only
+//! while they wait for a member with another filter. A pull consumer commits whenever its application likes.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -30,6 +30,8 @@ const MAX_REPORTED: usize = 20;
 
 /// It holds the group, the topic, the queue and the offset.
 type Position = (String, String, i32, i64);
+/// The messages at which groups wait for a member, each with a description of its filter.
+pub(crate) type AwaitedMessages = HashMap<Position, String>;
 
 /// Returns the offset of the first message that the group has not finished. `start` counts if it has committed nothing.
 fn unfinished(
@@ -118,7 +120,13 @@ fn update(
     limit: Duration,
 ) -> HashMap<Position, Instant> {
     let (now, mut first_seen, mut stuck) = (Instant::now(), HashMap::new(), Vec::new());
-    for position in scan(offsets, clients) {
+    let (awaited, mut positions) = (
+        offsets.set().awaited_messages.lock().clone(),
+        scan(offsets, clients),
+    );
+    positions.retain(|position| !awaited.contains_key(position));
+    positions.extend(awaited.keys().take(MAX_OBSERVED).cloned());
+    for position in positions {
         let since = before.get(&position).copied().unwrap_or(now);
         if now - since >= limit {
             stuck.push((Reverse((now - since).as_secs()), position.clone()));
@@ -133,6 +141,15 @@ fn update(
         .partition(|(_, (group, topic, ..))| seen.insert((group.clone(), topic.clone())));
     let set = offsets.set();
     let earlier = set.stuck_queues.lock().clone();
+    let newly_stuck = |position: &Position| {
+        let Some(filter) = awaited.get(position) else {
+            return first_match(set, clients, position);
+        };
+        let (group, topic, queue_id, offset) = position;
+        let text = "a group waits for a connected member that does not take its message";
+        tracing::warn!(group, topic, queue_id, offset, filter, "{text}");
+        Some(*offset)
+    };
     let listed =
         firsts
             .into_iter()
@@ -145,7 +162,7 @@ fn update(
                 });
                 let offset = known
                     .map(|(_, one)| one.offset)
-                    .or_else(|| first_match(set, clients, &position))
+                    .or_else(|| newly_stuck(&position))
                     .unwrap_or(start);
                 (
                     start,

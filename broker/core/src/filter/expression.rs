@@ -25,6 +25,14 @@ impl Expression {
         }
     }
 
+    pub fn text(&self) -> &str {
+        if self.text.is_empty() {
+            "*"
+        } else {
+            &self.text
+        }
+    }
+
     pub fn filter(&self) -> Result<MessageFilter, BadFilter> {
         MessageFilter::exact(if self.sql { "SQL92" } else { "TAG" }, &self.text)
     }

@@ -15,6 +15,7 @@ pub mod following;
 pub(crate) mod group_starts;
 pub mod health;
 mod last_copy;
+pub(crate) mod losses;
 pub(crate) mod per_term;
 pub mod quotas;
 pub mod read;
@@ -123,6 +124,8 @@ pub struct BrokerSet {
     pub tls: std::sync::OnceLock<raftmq_remoting::tls::ServerTls>,
     /// The leader's last scan found these, each with the group's offset.
     pub(crate) stuck_queues: Mutex<Vec<(i64, raftmq_remoting::body::StuckQueue)>>,
+    /// The messages at which popping groups wait for a member, each with its filter. The upkeep of pops finds them.
+    pub(crate) awaited_messages: Mutex<crate::consume::stuck_queues::AwaitedMessages>,
     pub status: StatusCache,
     pub stats: Stats,
     pub elections: Elections,
@@ -197,6 +200,7 @@ impl BrokerSet {
             external: registration::external::ExternalState::default(),
             tls: std::sync::OnceLock::new(),
             stuck_queues: Mutex::default(),
+            awaited_messages: Mutex::default(),
             status: StatusCache::default(),
             stats: Stats::new(&config),
             elections: Elections::default(),

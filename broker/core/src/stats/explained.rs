@@ -105,6 +105,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "Messages that were deleted before an active group had consumed them, by topic and group, until a day after the last one. Every replica counts them, so take the maximum within a set",
     ),
     (
+        "raftmq_consumer_skipped_messages",
+        "Messages that a departed member's filter wanted, or that an expired broadcasting member has missed, by topic, group and reason, until a day after the last one. Each replica counts while it leads, so take the sum",
+    ),
+    (
         "raftmq_omitted_series",
         "Series that a gauge leaves out because it has too many, by metric. The number for the lag also holds for the other gauges of a group's backlog",
     ),

@@ -23,7 +23,7 @@ pub fn bodies(messages: &[Message]) -> Vec<String> {
     all
 }
 
-async fn send_tags(client: &Client, tags: &[&str]) {
+pub(super) async fn send_tags(client: &Client, tags: &[&str]) {
     for tag in tags {
         client
             .invoke_ok(Send::to("T").properties(&[("TAGS", tag)]).body(*tag))
@@ -31,7 +31,7 @@ async fn send_tags(client: &Client, tags: &[&str]) {
     }
 }
 
-async fn pop_tag(client: &Client, tag: &str) -> Vec<String> {
+pub(super) async fn pop_tag(client: &Client, tag: &str) -> Vec<String> {
     let popped = got(&client.invoke(pop(&[("exp", tag)])).await);
     popped.into_iter().map(|one| one.message.body).collect()
 }

@@ -5,6 +5,7 @@ mod dead_letters;
 pub mod lag;
 mod locks;
 mod long_polling;
+pub mod member_filters;
 mod member_reads;
 mod offsets;
 pub mod pop;

@@ -9,6 +9,7 @@ use raftmq_proto::rocketmq::*;
 use raftmq_remoting::codes::{request, response};
 use serde_json::{Value, json};
 
+use crate::consume::member_filters::reported;
 use crate::grpc::grpc_client::{Client, Presented, consumer, named, own, seconds, topic};
 use crate::harness::{self, Cluster, Machine, ResponseExt, Send, TestBroker, eventually, text};
 
@@ -386,7 +387,7 @@ async fn a_member_misses_nothing_in_a_topic_that_is_created_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_has_at_most_a_thousand_members() {
+async fn a_full_group_is_reported_until_a_dead_member_gives_way() {
     let mut broker = TestBroker::start().await;
     prepare(&broker, json!({})).await;
     let pop = async |id| {
@@ -403,6 +404,7 @@ async fn a_group_has_at_most_a_thousand_members() {
         ];
         broker.ask(request::POP_MESSAGE, &fields).await
     };
+    let began = std::time::Instant::now();
     for hundred in 0..10 {
         let all = futures_util::future::join_all((0..100).map(|id| pop(100 * hundred + id))).await;
         assert!(
@@ -411,8 +413,22 @@ async fn a_group_has_at_most_a_thousand_members() {
             all[0]
         );
     }
-    assert!(pop(1_000).await.remark.unwrap().contains("at most 1000"));
-    assert_eq!(pop(0).await.code, response::POLLING_TIMEOUT);
+    let first_try = pop(1_000).await;
+    // On a very slow machine, the first members count as dead already.
+    if began.elapsed().as_secs() < 30 {
+        assert!(first_try.remark.unwrap().contains("at most 1000"));
+        assert_eq!(reported(&broker, "fullGroups").await, ["G"]);
+    }
+    eventually("a new member is admitted", async || {
+        assert_eq!(pop(0).await.code, response::POLLING_TIMEOUT);
+        pop(1_000).await.code == response::POLLING_TIMEOUT
+    })
+    .await;
+    let state = broker.service().set().state();
+    eventually("one member is removed", async || {
+        state.members_with_offsets().len() == 1_000
+    })
+    .await;
     broker.stop().await;
 }
 

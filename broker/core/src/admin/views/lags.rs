@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use ahash::HashMap;
 use parking_lot::Mutex;
-use raftmq_remoting::body::UnconsumedReport;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::parts::Part;
 use serde::{Deserialize, Serialize};
@@ -19,6 +18,7 @@ use super::board::{self, GroupNumbers};
 use super::question::question;
 use super::reports::part_count;
 use crate::clients::Clients;
+use crate::consume::pop::skipped::ConsumerReport;
 use crate::set::BrokerSet;
 
 /// Time between two samples, ms.
@@ -36,8 +36,8 @@ question! {
 }
 
 question! {
-    /// The messages that lagging groups have lost, or are about to lose.
-    "unconsumed": AskUnconsumed {} -> UnconsumedReport
+    /// The messages that groups have lost or skipped, or are about to lose.
+    "unconsumed": AskUnconsumed {} -> ConsumerReport
 }
 
 /// The lag at a full minute, ms since 1970. None: it was not known.

@@ -52,6 +52,7 @@ impl Pops {
             mut moves,
             mut look_at,
             backlog_moves,
+            skips,
             ..
         } = round;
         let (mut takers, mut claimed) = (Vec::new(), Vec::new());
@@ -89,7 +90,7 @@ impl Pops {
         let of = (group.name.clone(), group.topic.clone());
         let is_ordered = moves.iter().any(|pop| pop.taken.order.is_some());
         let mut is_early = overlaps && !is_ordered && self.may_answer_early(term, &moves);
-        let round = {
+        let mut round = {
             let mut proposed = self.proposed.lock();
             if proposed.is_paused(group.name.as_str()) {
                 // The round has no effect, as after a reset, so its consumers wait again.
@@ -98,6 +99,7 @@ impl Pops {
             }
             proposed.add(of, term, &moves, !overlaps)
         };
+        round.skips = skips;
         let commands = vec![Command::Pop { pops: moves }];
         let proposal = self.set.entry(term, Vec::new(), commands);
         if is_early {
@@ -173,6 +175,9 @@ impl Pops {
     ) {
         let (popped, term) = (self.set.state().popped(), round.term);
         let unknown = matches!(result, Err(ProposeError::Unknown));
+        if result.is_ok() {
+            self.count_skips(&round.of, &round.skips);
+        }
         // Waking after a failed exclusive round could repeat it without a pause, and no round has read behind it.
         let mut is_void = result.is_err() && !round.is_exclusive;
         for (Share { parts, .. }, _) in &mut takers {

@@ -49,6 +49,8 @@ pub struct FoundMessages {
     /// Where to go on.
     pub next: i64,
     pub left: i64,
+    /// The number of messages before `next` that only a departed filter wants.
+    pub skipped: i64,
     /// They are from the bucket, or from another member.
     pub is_cold: bool,
 }
@@ -160,6 +162,8 @@ pub struct QueueReader<'a> {
     pub reserved: &'a [MessageFilter],
     /// Set to the index of the one for whose message it has stopped.
     pub stopped_for: &'a Cell<Option<usize>>,
+    /// The filters whose messages it counts when it passes them.
+    pub departed: &'a [MessageFilter],
     /// The messages are for consuming, not only to be seen.
     pub takes: bool,
     /// Messages, at most.
@@ -495,8 +499,11 @@ impl QueueReader<'_> {
             // Messages before `min` have expired, and there are none after `max`.
             false => from.clamp(min, max),
         };
-        let mut scan =
-            Scan::new(self.filter, from, self.count, self.room).for_pop(first, self.reserved);
+        let mut scan = Scan::new(self.filter, from, self.count, self.room).for_pop(
+            first,
+            self.reserved,
+            self.departed,
+        );
         let location = self.locate(from);
         match location {
             Location::Local => self.read_log(&mut scan)?,
@@ -510,6 +517,7 @@ impl QueueReader<'_> {
             records: scan.records,
             was: None,
             next: scan.next,
+            skipped: scan.skipped,
             left: (self.set).count_messages(self.topic, self.queue_id, scan.next..max),
             is_cold: matches!(location, Location::Bucket | Location::Member),
         })

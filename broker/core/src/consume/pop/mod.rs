@@ -33,9 +33,11 @@ mod proposed;
 mod repeats;
 mod request;
 mod retry_moves;
+mod returning_members;
 pub mod revive;
 mod round;
 pub mod set_back;
+pub mod skipped;
 mod start;
 pub mod upkeep;
 mod waiting;
@@ -89,6 +91,7 @@ pub struct Pops {
     cold: ColdPops,
     filters: MemberFilters,
     members: Mutex<PerTerm<members::Members>>,
+    skipped: skipped::SkippedMessages,
     clients: Arc<Clients>,
     age_query: OnceLock<start::AgeQuery>,
     /// Consumers that wait for several sets.
@@ -108,6 +111,7 @@ impl Pops {
             cold: ColdPops::default(),
             filters: MemberFilters::default(),
             members: Mutex::default(),
+            skipped: skipped::SkippedMessages::default(),
             clients,
             age_query: OnceLock::new(),
             watchers: backlog::Watchers::default(),

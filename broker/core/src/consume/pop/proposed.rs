@@ -12,6 +12,8 @@ use ahash::RandomState;
 use raftmq_remoting::ByteStr;
 use raftmq_store::pops::{InFlight, Pop, PopId, bit};
 
+use super::skipped::Skip;
+
 /// Rounds of one group and topic whose outcome is not known yet. Further consumers wait, and then share one round.
 const MAX_ROUNDS: usize = 32;
 
@@ -33,6 +35,8 @@ pub struct ProposedRound {
     pub of: GroupTopic,
     pub term: u64,
     pub is_exclusive: bool,
+    /// These are counted when it is applied.
+    pub(super) skips: Vec<Skip>,
     /// It blocks a queue for later rounds, whose consumers have to read it again afterwards.
     blocks_queue: bool,
     number: u64,
@@ -149,6 +153,7 @@ impl ProposedPops {
             of,
             term,
             is_exclusive,
+            skips: Vec::new(),
             blocks_queue: !is_exclusive && pops.iter().any(|pop| pop.taken.order.is_some()),
             number: round,
             queues,

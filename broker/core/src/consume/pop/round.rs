@@ -12,8 +12,10 @@ use raftmq_store::pops::{InFlight, Pop as Handing, PopId};
 
 use super::Pops;
 use super::look::{OnDisk, QueueCursor, QueueReader, look_again};
+use super::member_filters::{AwaitedMessage, RoundFilters};
 use super::repeats::EarlierResponse;
 use super::request::{PopPurpose, PopRequest, PoppedPart};
+use super::skipped::Skip;
 use super::waiting::{PopGroup, WaitingPop};
 use crate::consume::waiting::LongPolling;
 use crate::failure::{Reason, Refusal};
@@ -44,10 +46,9 @@ pub struct Round {
     /// The term in which it began.
     pub term: u64,
     cursors: HashMap<Queue, QueueCursor>,
-    /// The filters of the group's members, if they differ.
-    filters: Vec<MessageFilter>,
-    /// Those of them for whose messages other members have stopped.
-    awaited: Vec<MessageFilter>,
+    filters: RoundFilters,
+    awaited: Vec<AwaitedMessage>,
+    pub skips: Vec<Skip>,
     pub shares: Vec<Share>,
     /// Consumers that get nothing.
     pub rest: Vec<WaitingPop>,
@@ -181,16 +182,13 @@ impl Pops {
                 }
             }
         }
-        if !round.filters.is_empty() && !round.shares.is_empty() {
+        if !round.awaited.is_empty() && !round.shares.is_empty() {
             // A consumer may have stopped at a message that a later one has taken.
             look_again(&mut round.look_at, self.set.now_ms());
         }
-        // A member that was in this round has come for its messages.
-        for share in &round.shares {
-            round.awaited.retain(|filter| *filter != share.pop.filter);
-        }
         if !round.awaited.is_empty() {
-            self.filters.note_awaited(&of, &round.awaited);
+            self.filters
+                .note_awaited(&of, std::mem::take(&mut round.awaited));
         }
         if round.has_missed.get() {
             round.rest.iter_mut().for_each(WaitingPop::miss_cold);
@@ -225,11 +223,12 @@ impl Pops {
                 PopTopic::Own | PopTopic::RetryV2 => None,
             };
             let own = for_topic(&pop.filter);
-            let mut others = round.filters.iter().filter(|one| **one != pop.filter);
-            let reserved: Vec<MessageFilter> = others
-                .clone()
-                .map(|one| for_topic(one).unwrap_or_else(|| one.clone()))
-                .collect();
+            let is_other = |one: &&MessageFilter| **one != pop.filter;
+            let in_topic = |one: &MessageFilter| for_topic(one).unwrap_or_else(|| one.clone());
+            let mut others = round.filters.reserving.iter().filter(is_other);
+            let reserved = Vec::from_iter(others.clone().map(in_topic));
+            let departed = round.filters.departed.iter().filter(is_other);
+            let departed = Vec::from_iter(departed.map(in_topic));
             let stopped_for = Cell::new(None);
             let look = QueueReader {
                 set: &self.set,
@@ -239,6 +238,7 @@ impl Pops {
                 queue_id,
                 filter: own.as_ref().unwrap_or(&pop.filter),
                 reserved: &reserved,
+                departed: &departed,
                 stopped_for: &stopped_for,
                 takes: request.purpose == PopPurpose::Take,
                 count,
@@ -266,11 +266,6 @@ impl Pops {
                 }
                 None => Vec::from_iter(look.any(cursor, kept, &mut round.look_at)?),
             };
-            if let Some(awaited) = stopped_for.get().and_then(|nth| others.nth(nth))
-                && !round.awaited.contains(awaited)
-            {
-                round.awaited.push(awaited.clone());
-            }
             let before = parts.len();
             for (found, handing) in got {
                 rest += found.left;
@@ -281,6 +276,13 @@ impl Pops {
                         let is_filtered = found.records.is_empty() && found.left > 0;
                         if (found.is_cold || is_filtered) && found.next != cursor.next {
                             round.backlog_moves.push((handing.id.clone(), found.next));
+                        }
+                        if found.skipped > 0 {
+                            round.skips.push(Skip {
+                                id: handing.id.clone(),
+                                next: found.next,
+                                messages: found.skipped,
+                            });
                         }
                         (cursor.from, cursor.next) = (found.next, found.next);
                     }
@@ -308,6 +310,14 @@ impl Pops {
                     given_back: Vec::new(),
                 };
                 parts.push((part, handing));
+            }
+            if let Some(filter) = stopped_for.get().and_then(|nth| others.nth(nth)) {
+                round.awaited.push(AwaitedMessage {
+                    topic: look.topic.to_owned(),
+                    queue_id,
+                    offset: cursor.next,
+                    filter: filter.clone(),
+                });
             }
             if parts.len() == before {
                 continue;

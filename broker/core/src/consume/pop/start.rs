@@ -216,11 +216,15 @@ impl Pops {
         let mut commands = vec![Command::Pop {
             pops: pops.collect(),
         }];
-        if set.state().offset(group, topic, 0).is_none() {
+        let is_new = set.state().offset(group, topic, 0).is_none();
+        if is_new {
             commands.insert(0, group_starts::store(group, topic, start.at_ms));
         }
         let outcome = set.proposed(set.entry(term, Vec::new(), commands)).await;
         outcome.ok_or(Failure::NotMaster)??;
+        if is_new && is_member(group) {
+            self.report_return(group, topic, &start.offsets).await;
+        }
         Ok(())
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Scan<'a> {
     filter: &'a MessageFilter,
     /// The scan stops at a message that only one of these filters wants.
     reserved: &'a [MessageFilter],
+    /// The scan counts the messages that it passes although one of these filters wants them.
+    departed: &'a [MessageFilter],
     max_messages: i64,
     max_bytes: usize,
     is_pop: bool,
@@ -47,6 +49,8 @@ pub(crate) struct Scan<'a> {
     pub last_position: i64,
     /// The index of the reserved filter for whose message the scan has stopped.
     pub stopped_for: Option<usize>,
+    /// The number of passed messages that a departed filter wants.
+    pub skipped: i64,
 }
 
 impl<'a> Scan<'a> {
@@ -59,6 +63,7 @@ impl<'a> Scan<'a> {
         Self {
             filter,
             reserved: &[],
+            departed: &[],
             max_messages: i64::try_from(max_messages).unwrap_or(i64::MAX),
             max_bytes,
             is_pop: false,
@@ -70,13 +75,20 @@ impl<'a> Scan<'a> {
             next: from,
             last_position: 0,
             stopped_for: None,
+            skipped: 0,
         }
     }
 
     /// Keeps the scan within the offsets that one pop can record. The pop begins at `start`, or else with the first selected message.
-    pub fn for_pop(self, start: Option<i64>, reserved: &'a [MessageFilter]) -> Self {
+    pub fn for_pop(
+        self,
+        start: Option<i64>,
+        reserved: &'a [MessageFilter],
+        departed: &'a [MessageFilter],
+    ) -> Self {
         Self {
             reserved,
+            departed,
             is_pop: true,
             pop_start: start,
             ..self
@@ -108,7 +120,8 @@ impl<'a> Scan<'a> {
             }
             let code = entry.tags_code;
             let may_match = filter.may_match(code);
-            if !may_match && !self.reserved.iter().any(|one| one.may_match(code)) {
+            let mut of_others = self.reserved.iter().chain(self.departed);
+            if !may_match && !of_others.any(|one| one.may_match(code)) {
                 self.next = single.end;
                 continue;
             }
@@ -139,10 +152,9 @@ impl<'a> Scan<'a> {
             let offsets = inner_batch::queue_offsets(&record).unwrap_or(single);
             let is_wanted = may_match && filter.matches(&record);
             if !is_wanted {
-                if self.stops_at(|one| one.may_match(code) && one.matches(&record)) {
+                if !self.pass(offsets, |one| one.may_match(code) && one.matches(&record)) {
                     break;
                 }
-                self.next = offsets.end;
             } else if !self.add(record, offsets, entry.physical_offset, window.is_mapped()) {
                 break;
             }
@@ -165,20 +177,26 @@ impl<'a> Scan<'a> {
                 one.wants_all() || one.may_match(record.tags_code()) && one.matches(&message.record)
             };
             if !wants(filter) {
-                if self.stops_at(wants) {
+                if !self.pass(message.offsets.clone(), wants) {
                     break;
                 }
-                self.next = message.offsets.end;
             } else if !self.add(message.record, message.offsets, position, false) {
                 break;
             }
         }
     }
 
-    /// Whether a message that the consumer does not want is reserved for another one.
-    fn stops_at(&mut self, wants: impl Fn(&MessageFilter) -> bool) -> bool {
-        self.stopped_for = self.reserved.iter().position(wants);
-        self.stopped_for.is_some()
+    /// Passes a message that the consumer does not want. Returns false if it is reserved for another one.
+    fn pass(&mut self, offsets: Range<i64>, wants: impl Fn(&MessageFilter) -> bool) -> bool {
+        self.stopped_for = self.reserved.iter().position(&wants);
+        if self.stopped_for.is_some() {
+            return false;
+        }
+        if self.departed.iter().any(wants) {
+            self.skipped += offsets.end - offsets.start;
+        }
+        self.next = offsets.end;
+        true
     }
 
     fn reaches(&self, offset: i64) -> bool {

@@ -293,3 +293,38 @@ async fn a_queue_that_a_remoting_consumer_blocks_is_reported_although_its_group_
     assert_eq!(stuck()[0].offset, 1);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_returns_after_its_expiry_is_reported_with_what_it_has_missed() {
+    let returns = async |restarts: bool| {
+        let mut broker = TestBroker::start().await;
+        prepare(&broker, json!({"attributes": {"+broadcast.expiry": "5"}})).await;
+        let mut member = Member::simple(&broker.addr(), "c").await;
+        send(&broker, &["done"]).await;
+        member.consume_until("done").await;
+        send(&broker, &["held"]).await;
+        member.client.receive_some("T").await;
+        send(&broker, &["unread"]).await;
+        drop(member);
+        eventually("the member has expired", async || {
+            let state = broker.service().set().state();
+            state.kvs("raftmq.pops.starts").is_empty()
+        })
+        .await;
+        send(&broker, &["later"; 3]).await;
+        if restarts {
+            broker.restart().await;
+        }
+        let _new = Member::simple(&broker.addr(), "new").await;
+        let mut member = Member::simple(&broker.addr(), "c").await;
+        send(&broker, &["back"]).await;
+        assert_eq!(member.consume_until("back").await, ["back"]);
+        let rows = reported(&broker, "ofExpiredMembers").await;
+        assert_eq!((rows.len(), &rows[0]["group"]), (1, &json!("G")));
+        rows[0]["messages"].as_i64().unwrap()
+    };
+    let (missed, estimate) = tokio::join!(returns(false), returns(true));
+    assert_eq!(missed, 5);
+    // Another leader knows only roughly when the member has left.
+    assert!((3..=6).contains(&estimate), "{estimate}");
+}
