@@ -181,6 +181,20 @@ tests:
               runbook: docs/troubleshooting.md#messages-were-deleted-before-this-group-had-consumed-them
       - {eval_time: 25m, alertname: RaftMQUnconsumedMessagesDeleted}
 
+  # Two leaders of one set have skipped messages.
+  - interval: 1m
+    input_series:
+      - {series: 'raftmq_consumer_skipped_messages{cluster="C",node_id="a",replica="a:1",topic="t",consumer_group="g",reason="departed_filter"}', values: "4x10"}
+      - {series: 'raftmq_consumer_skipped_messages{cluster="C",node_id="a",replica="b:1",topic="t",consumer_group="g",reason="departed_filter"}', values: "3x10"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RaftMQMessagesSkipped
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: C, consumer_group: g, topic: t, reason: departed_filter}
+            exp_annotations:
+              summary: "Members of g have missed 7 messages of t"
+              runbook: docs/monitoring.md#a-group-loses-messages
+
   # One group falls behind, one catches up, one has little to do.
   - interval: 1m
     input_series:

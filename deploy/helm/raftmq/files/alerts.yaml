@@ -207,6 +207,12 @@ groups:
         annotations:
           summary: "{{ $labels.consumer_group }} has lost {{ $value | humanize }} messages of {{ $labels.topic }}: they were deleted before it had consumed them"
           runbook: docs/troubleshooting.md#messages-were-deleted-before-this-group-had-consumed-them
+      - alert: RaftMQMessagesSkipped
+        expr: sum by (cluster, consumer_group, topic, reason) (raftmq_consumer_skipped_messages) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Members of {{ $labels.consumer_group }} have missed {{ $value | humanize }} messages of {{ $labels.topic }}"
+          runbook: docs/monitoring.md#a-group-loses-messages
       - alert: RaftMQDeadLetters
         expr: sum by (cluster, node_id) (increase(rocketmq_send_to_dlq_messages_total[15m])) > 0
         labels: {severity: warning}

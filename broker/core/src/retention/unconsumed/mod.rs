@@ -1,12 +1,11 @@
 //! Shows which consumer groups lose messages to retention or to a short disk.
 //!
 //! After each deletion every replica compares the offsets that its queues no longer have with the progress of the groups
-//! ([`deleted`]), whatever the cause was. It keeps the result in memory for a day ([`losses`]), so the next leader knows it, too. A
+//! ([`deleted`]), whatever the cause was. It keeps the result in memory for a day ([`Losses`]), so the next leader knows it, too. A
 //! replica that lacks messages which another one has cannot tell what the set has deleted, and compares later. `mqadmin check` asks
 //! all replicas for that, and for the backlogs that are deleted next ([`risks`]).
 
 mod deleted;
-mod losses;
 mod risks;
 
 use std::sync::Arc;
@@ -24,10 +23,10 @@ use crate::clients::Clients;
 use crate::clients::memberships::Member;
 use crate::clients::overview::GroupOnline;
 use crate::consume::offsets::of_group;
+pub(super) use crate::set::losses::Losses;
 use crate::set::read::lookup::Lookup;
 use crate::set::{BrokerSet, blocking, broadcast};
 use deleted::{Deleted, QueueStarts};
-pub(super) use losses::Losses;
 
 /// The time between two checks whether anything was deleted. A check reads two counters.
 const POLL: Duration = Duration::from_millis(500);

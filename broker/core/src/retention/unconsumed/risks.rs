@@ -10,11 +10,11 @@ use raftmq_store::OffsetCommit;
 use raftmq_store::group_member::group_of;
 use raftmq_tiered::retention::RetentionRules;
 
-use super::losses::DAY_MS;
 use super::{Activity, Groups};
 use crate::clients::Clients;
 use crate::retention::{Retention, policy_in, situation};
 use crate::set::BrokerSet;
+use crate::set::losses::DAY_MS;
 use crate::set::read::lookup::Lookup;
 use crate::set::write::disk::{NEARLY_LOW, low_percent, used_percent};
 
