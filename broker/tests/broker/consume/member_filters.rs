@@ -108,3 +108,19 @@ async fn the_skipped_messages_of_a_departed_member_are_counted() {
         "{line}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backlog_of_a_replaced_filter_is_counted_by_the_next_leader() {
+    let cluster = Cluster::start().await;
+    cluster.lead(0).await;
+    let client = cluster.client(0);
+    client.put_topic("T", &[]).await;
+    assert!(pop_tag(&client, "old").await.is_empty());
+    send_tags(&client, &["old", "old", "new"]).await;
+    cluster.lead(1).await;
+    let client = cluster.client(1);
+    assert_eq!(pop_tag(&client, "new").await, ["new"]);
+    let rows = reported(&client, "ofDepartedFilters").await;
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["messages"])), [2]);
+    cluster.stop().await;
+}

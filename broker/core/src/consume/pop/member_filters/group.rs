@@ -61,6 +61,8 @@ pub(super) struct Group {
     pub popped: Instant,
     /// The expressions that the log has, or is about to have.
     pub stored: Vec<Expression>,
+    /// The same for [`Self::known`].
+    pub stored_known: Vec<Expression>,
     /// By topic, which may be a retry topic, and queue.
     pub waits: HashMap<(String, i32), Wait>,
 }
@@ -74,6 +76,7 @@ impl Group {
             popped_single_queue: None,
             popped: now,
             stored: Vec::new(),
+            stored_known: Vec::new(),
             waits: HashMap::new(),
         }
     }
@@ -173,6 +176,11 @@ impl Group {
     /// Whether a pop has to respect or count the messages of another filter.
     pub fn has_several(&self, now: Instant) -> bool {
         self.filters.len() > 1 || now < self.overflows_until
+    }
+
+    /// The expressions of present and departed members.
+    pub fn known(&self) -> impl Iterator<Item = &Expression> {
+        self.filters.iter().map(|one| &one.expression)
     }
 
     /// The expressions that reserve messages if they differ, and otherwise none.

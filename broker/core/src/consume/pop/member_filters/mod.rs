@@ -8,7 +8,8 @@
 //! - for [`INHERITED_RESERVATION`] under a new leader. For that, filters that differ are stored. A set that is new to the group
 //!   takes them from the other sets, because members connect to it only with their next route.
 //!
-//! After that the filter has departed. Its messages are skipped, and counted ([`super::skipped`]).
+//! After that the filter has departed. Its messages are skipped, and counted ([`super::skipped`]). For that, all known
+//! filters are stored, too: a group may stop, and return with another filter at another leader.
 
 mod group;
 
@@ -43,6 +44,8 @@ const MAX_FILTERS: usize = 50_000;
 const MAX_BYTES: usize = 16 << 20;
 /// The key is [`pair_key`], and the value a JSON list of expressions.
 const NAMESPACE: &str = "raftmq.pops.filters";
+/// The same for all known filters of a group, also a sole one and departed ones.
+const KNOWN_NAMESPACE: &str = "raftmq.pops.knownFilters";
 /// In place of a longer list, only [`overflow_mark`] is stored.
 const MAX_STORED_BYTES: usize = 64 << 10;
 
@@ -100,13 +103,17 @@ fn valid_expression(filter: Option<&(String, String)>) -> Option<Expression> {
     Some(expression.unwrap_or_default()).filter(|one| one.filter().is_ok())
 }
 
-fn delete(key: String) -> Command {
-    let namespace = NAMESPACE.to_owned();
+fn delete(namespace: &str, key: String) -> Command {
+    let namespace = namespace.to_owned();
     Command::DeleteKv { namespace, key }
 }
 
-fn stored_filters(set: &BrokerSet, (group, topic): &GroupTopic) -> Vec<Expression> {
-    let json = set.state().kv(NAMESPACE, &pair_key(group, topic));
+fn stored_filters(
+    set: &BrokerSet,
+    namespace: &str,
+    (group, topic): &GroupTopic,
+) -> Vec<Expression> {
+    let json = set.state().kv(namespace, &pair_key(group, topic));
     json.and_then(|json| serde_json::from_str(&json).ok())
         .unwrap_or_default()
 }
@@ -184,19 +191,24 @@ impl Pops {
         let groups = groups.enter(term)?;
         let load = || {
             let mut group = Group::new(self.filters.account.clone(), now);
-            let (stored, inherited) = (stored_filters(&self.set, of), self.inherited_filters(of));
+            let (stored, inherited) = (
+                stored_filters(&self.set, NAMESPACE, of),
+                self.inherited_filters(of),
+            );
             group.renew(stored.iter().chain(&inherited), now, INHERITED_RESERVATION);
             group.stored = stored;
+            let known = stored_filters(&self.set, KNOWN_NAMESPACE, of);
+            group.renew(known.iter(), now, Duration::ZERO);
+            group.stored_known = known;
             group
         };
         if groups.len() < MAX_FILTERS || groups.contains_key(of) {
             return Some(work(groups.entry(of.clone()).or_insert_with(load), now));
         }
         // Without room, the connected members still count. Stored filters would be loaded anew for ever.
-        Some(work(
-            &mut Group::new(self.filters.account.clone(), now),
-            now,
-        ))
+        let mut group = Group::new(self.filters.account.clone(), now);
+        group.stored_known = stored_filters(&self.set, KNOWN_NAMESPACE, of);
+        Some(work(&mut group, now))
     }
 
     /// `pops` has the filter and the queue of each pop.
@@ -217,8 +229,12 @@ impl Pops {
             pops.for_each(|(expression, queue_id)| group.note_pop(expression, queue_id, now));
             let differing = group.differing(now);
             if differing != group.stored {
-                self.store_filters(of, term, &differing);
+                self.store_filters(NAMESPACE, of, term, &differing);
                 group.stored = differing;
+            }
+            if !group.known().eq(&group.stored_known) {
+                group.stored_known = group.known().cloned().collect();
+                self.store_filters(KNOWN_NAMESPACE, of, term, &group.stored_known);
             }
             group.for_round(now)
         };
@@ -255,7 +271,7 @@ impl Pops {
         }
         let others = set.others_in_routes().into_iter();
         others
-            .flat_map(|other| stored_filters(&other, of))
+            .flat_map(|other| stored_filters(&other, NAMESPACE, of))
             .collect()
     }
 
@@ -313,23 +329,30 @@ impl Pops {
             .collect()
     }
 
-    fn store_filters(&self, of: &GroupTopic, term: u64, expressions: &[Expression]) {
-        let (namespace, key) = (NAMESPACE.to_owned(), pair_key(&of.0, &of.1));
+    fn store_filters(
+        &self,
+        namespace: &str,
+        of: &GroupTopic,
+        term: u64,
+        expressions: &[Expression],
+    ) {
+        let key = pair_key(&of.0, &of.1);
         let json = |all: &[Expression]| serde_json::to_string(all).ok();
         let value = json(expressions).filter(|value| value.len() <= MAX_STORED_BYTES);
         let command = match value.or_else(|| json(&[overflow_mark()])) {
             Some(value) if !expressions.is_empty() => Command::PutKv {
-                namespace,
+                namespace: namespace.to_owned(),
                 key,
                 value,
             },
-            _ => delete(key),
+            _ => delete(namespace, key),
         };
         self.set
             .write(self.set.entry(term, Vec::new(), vec![command]), drop);
     }
 
-    /// The commands that remove the stored filters of groups whose members no longer differ, although no round has noticed that.
+    /// The commands that remove the stored filters of groups whose members no longer differ, although no round has noticed that,
+    /// and the known filters of groups that have no offset in their topic any more.
     pub(super) fn expired_filters(&self) -> Vec<Command> {
         let is_used = |key: &str| {
             let (name, topic) = key.split_once(' ').unwrap_or_default();
@@ -344,12 +367,18 @@ impl Pops {
                 None => self.clients.subscription(name, topic).is_some(),
             }
         };
-        let keys = self
-            .set
-            .state()
-            .kvs(NAMESPACE)
-            .into_iter()
-            .map(|(key, _)| key);
-        keys.filter(|key| !is_used(key)).map(delete).collect()
+        let has_offset = |key: &str| {
+            let (name, topic) = key.split_once(' ').unwrap_or_default();
+            let state = self.set.state();
+            state.group(name).is_some() && state.offset(name, topic, 0).is_some()
+        };
+        let unused = |namespace: &'static str, is_used: &dyn Fn(&str) -> bool| {
+            let mut rows = self.set.state().kvs(namespace);
+            rows.retain(|(key, _)| !is_used(key));
+            Vec::from_iter(rows.into_iter().map(|(key, _)| delete(namespace, key)))
+        };
+        let mut commands = unused(NAMESPACE, &is_used);
+        commands.extend(unused(KNOWN_NAMESPACE, &has_offset));
+        commands
     }
 }
