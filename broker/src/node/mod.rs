@@ -35,6 +35,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use raftmq_broker_core::error::BrokerError;
 use raftmq_broker_core::set::Place;
@@ -207,7 +208,9 @@ impl Node {
             changing: tokio::sync::Mutex::default(),
         });
         let itself: Weak<Self> = Arc::downgrade(&node);
-        node.shared.process.is(itself);
+        node.shared.process.is(itself.clone());
+        let survey = move || survey::sets_of_cluster(itself.clone()).boxed();
+        (node.shared.member_name_servers).survey_with(Box::new(survey));
         for set in &sets {
             node.shared.expect(&set.config.name);
             if sets.len() > 1 {

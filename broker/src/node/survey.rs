@@ -1,6 +1,7 @@
 //! Asks the other processes for the sets of the cluster and their members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,7 +9,7 @@ use raftmq_proto::raft::{SetList, SetMember, SetMembership};
 use raftmq_raft::rescue::list_sets;
 use tokio::time::timeout;
 
-use super::{NodeSettings, directories, peer_address};
+use super::{Node, NodeSettings, directories, peer_address};
 
 /// Processes that are asked in one survey.
 const MAX_PROCESSES: usize = 64;
@@ -86,4 +87,12 @@ impl Survey {
     pub fn members(&self, set: &str) -> &[SetMember] {
         self.sets.get(set).map_or(&[], |set| &set.members)
     }
+}
+
+/// The sets that the other processes of a running one report, by `brokerName`.
+pub(super) async fn sets_of_cluster(node: Weak<Node>) -> BTreeMap<String, SetMembership> {
+    let Some(settings) = node.upgrade().map(|node| node.settings.lock().clone()) else {
+        return BTreeMap::new();
+    };
+    Survey::take(&settings).await.sets
 }
