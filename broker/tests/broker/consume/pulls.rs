@@ -21,6 +21,26 @@ async fn status(broker: &TestBroker, pull: Pull) -> (i32, String, i64, (i64, i64
     )
 }
 
+/// The broker has lost its disk, and the consumer still has the offsets of the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_of_a_wiped_broker_starts_at_the_first_new_message() {
+    let broker = TestBroker::start().await;
+    for body in ["a", "b", "c"] {
+        broker.send("T", body).await;
+    }
+    broker.client.create_group("CG").await;
+    let next = async || {
+        let (code, _, next, _) = status(&broker, Pull::of("T").offset(1000).held(100)).await;
+        assert_eq!(code, response::PULL_OFFSET_MOVED);
+        next
+    };
+    assert_eq!(next().await, 0);
+    for (commit, expected) in [(1000, 0), (2, 2)] {
+        broker.client.commit("CG", "T", commit).await;
+        assert_eq!(next().await, expected);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_status_has_its_code() {
     let broker = TestBroker::start().await;

@@ -163,8 +163,11 @@ impl Pulls {
         let is_of_deleted = offset > max
             && is_first_offset(min)
             && set.state().topic_deletion(&pull.topic).is_some();
-        if is_of_deleted || set.is_foreign_offset(&pull.topic, pull.queue_id, offset) {
-            // Commits of such offsets are ignored, so the group's last one is from this log. Without one, nothing is known.
+        // Push and lite pull consumers let their pulls wait, and get beyond the end only with an offset from an earlier disk.
+        let is_of_wiped = offset > max && min == 0 && pull.suspend.is_some();
+        if is_of_deleted || is_of_wiped || set.is_foreign_offset(&pull.topic, pull.queue_id, offset)
+        {
+            // The group's last commit counts if it can be from this log. Without one, nothing is known.
             let committed = set.state().offset(&pull.group, &pull.topic, pull.queue_id);
             let is_own =
                 |at: &i64| *at <= max && !set.is_foreign_offset(&pull.topic, pull.queue_id, *at);
