@@ -2,6 +2,7 @@
 
 use raftmq_testbed::cluster::loopback::first_port;
 
+use super::second_site::At;
 use super::*;
 
 /// Starts one of the three machines that the cluster was created with.
@@ -103,4 +104,39 @@ async fn a_wiped_or_moved_machine_has_exactly_its_sets() {
     start_listed(&mut machines, 1);
     until_voter(&machines, "broker-d", 1).await;
     machines.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn six_machines_keep_order_and_complete_routes() {
+    let mut machines = LoopbackMachines::start_with(6, &["drainTimeout=0"]);
+    let until_complete = async |name_server: &At| {
+        let admin = name_server.admin();
+        eventually("the name server has all brokers", async || {
+            let sets = admin.cluster_info().await.ok()?.broker_addr_table;
+            let is_whole = sets.values().all(|set| set.broker_addrs.len() == 3);
+            (sets.len() == 6 && is_whole).then_some(())
+        })
+        .await;
+    };
+    until_complete(&At(machines.name_server(0))).await;
+
+    // n3 shares no set with n0, and its list keeps the old address.
+    machines.kill(0);
+    machines.delete_store(0);
+    machines.ports[0] = first_port();
+    machines.start_one(0);
+    let new = At(machines.name_server(0));
+    until_complete(&new).await;
+    let held = sets_of(&machines, 0).await;
+    assert_eq!(held, ["broker-a", "broker-e", "broker-f"]);
+
+    let fifo = "-t F -a +message.type=FIFO";
+    let on_all = format!("updateTopic -c DefaultCluster {fifo}");
+    new.until(&on_all, |said| {
+        assert!(!said.contains("success"), "{said}");
+        said.matches("same processes").count() == 6
+    })
+    .await;
+    let on_one = format!("updateTopic -b broker-c {fifo}");
+    new.until(&on_one, |said| said.contains("success")).await;
 }

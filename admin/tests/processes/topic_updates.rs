@@ -138,7 +138,7 @@ async fn the_first_order_configuration_has_all_sets_of_the_topic() {
 const SPLIT: &str = "may be stored in both";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_tool_reports_sets_that_do_not_share_message_groups() {
+async fn every_tool_refuses_sets_that_do_not_share_message_groups() {
     let mut machines = idle_machines(2);
     let console = machines.ports[0] + CONSOLE_PORT;
     let with_console = format!("consolePort={console}");
@@ -146,41 +146,54 @@ async fn every_tool_reports_sets_that_do_not_share_message_groups() {
     machines.start_as(0, &["brokerName=a", "raftSelfId=n0", &peers, &with_console]);
     machines.start_as(1, &["brokerName=b"]);
     super::partial_changes::until_masters(&machines, 2).await;
-    let mut silent = Vec::new();
-    let mut expect = |tool, output: String| {
-        if !output.contains(SPLIT) {
-            silent.push(format!("{tool}: {output}"));
-        }
-    };
-
-    let fifo = "-t cli -a +message.type=FIFO";
-    for args in ["-c DefaultCluster -t plain", &format!("-b a {fifo}")] {
-        assert!(!update(&machines, args).await.contains(SPLIT), "{args}");
-    }
-    let (status, output) = machines.run("check").await;
-    assert!(!output.contains(SPLIT), "{output}");
-    expect("-b", update(&machines, &format!("-b b {fifo}")).await);
-    // RocketMQ's tool prints no remark of a response.
-    let log = std::fs::read_to_string(machines.store(1).with_extension("log"));
-    expect("log", log.unwrap());
-    let (with_advice, output) = machines.run("check").await;
-    assert_eq!(with_advice, status, "{output}");
-    expect("check", output);
-    let drained = update(&machines, "-b b -t cli -w 0").await + &machines.run("check").await.1;
-    assert!(!drained.contains(SPLIT), "{drained}");
-
-    let (_, response) = settled(console, "PUT /topics/web", json!({"type": "FIFO"})).await;
-    expect("console", response.to_string());
+    update(&machines, "-c DefaultCluster -t plain").await;
 
     let file = tempfile::NamedTempFile::new().unwrap();
     let list = json!([{"topicName": "L", "attributes": {"+duplicate.window": "9"}}]);
     std::fs::write(&file, list.to_string()).unwrap();
     let path = file.path().display();
-    let command = format!("updateTopicList -c DefaultCluster -f {path}");
-    expect("list", machines.done(&command).await);
-    let command = format!("addSet c --on {}", machines.addr(0));
-    expect("addSet", machines.done(&command).await);
-    assert!(silent.is_empty(), "{silent:#?}");
+    for command in [
+        "updateTopic -c DefaultCluster -t cli -a +message.type=FIFO",
+        &format!("updateTopicList -c DefaultCluster -f {path}"),
+    ] {
+        let output = machines.refused(command).await;
+        assert!(output.contains("same processes"), "{output}");
+    }
+    let (status, response) = settled(console, "PUT /topics/web", json!({"type": "FIFO"})).await;
+    let is_explained = response.to_string().contains("same processes");
+    assert!(status >= 400 && is_explained, "{status} {response}");
+    for machine in 0..2 {
+        let topics = machines.admin().topics_at(&machines.addr(machine)).await;
+        let topics = topics.unwrap();
+        let names = ["cli", "L", "web"];
+        assert!(names.iter().all(|name| !topics.contains_key(*name)));
+    }
+
+    // One set does not know of the other while that is down.
+    machines.stop(1);
+    until_unregistered(&machines, &["b"]).await;
+    update(&machines, "-b a -t W -a +duplicate.window=9").await;
+    machines.stop(0);
+    machines.start_as(1, &["brokerName=b"]);
+    until_unregistered(&machines, &["a"]).await;
+    update(&machines, "-b b -t W -a +duplicate.window=9").await;
+    machines.start_as(0, &["brokerName=a", "raftSelfId=n0", &peers]);
+    machines.until("check", |said| said.contains(SPLIT)).await;
+    assert!(
+        update(&machines, "-c DefaultCluster -t W -w 3")
+            .await
+            .contains(SPLIT)
+    );
+
+    let output = machines
+        .done(&format!("addSet c --on {}", machines.addr(0)))
+        .await;
+    assert!(output.contains("c has 1 topic of"), "{output}");
+    assert!(output.contains("run in other processes: W\n"), "{output}");
+
+    update(&machines, "-b b -t W -w 0").await;
+    let output = machines.run("check").await.1;
+    assert!(!output.contains(SPLIT), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use raftmq_broker_core::access::policy::{Action, Resource};
 use raftmq_broker_core::admin::reserve_time;
 use raftmq_broker_core::admin::topics::{self, TopicAttributes};
-use raftmq_broker_core::forward::split_topics::{self, PARTNERS};
-use raftmq_broker_core::forward::topic_groups::TopicGroups;
+use raftmq_broker_core::failure::Refusal;
+use raftmq_broker_core::forward::split_topics::{self, PARTNERS, TARGET_SETS};
+use raftmq_broker_core::forward::topic_groups::{TopicElsewhere, TopicGroups};
 use raftmq_broker_core::names;
 use raftmq_broker_core::set::topics::new_queues::CONSUMER_GROUPS;
 use raftmq_broker_core::set::write::evidence::LocalState;
@@ -28,6 +29,8 @@ use super::response;
 
 /// Topics of one request whose groups or routes are queried at the same time.
 const MAX_QUERIES: usize = 64;
+/// The longest time for these queries. Tools wait 5 s for a response.
+const MAX_QUERY_TIME: Duration = Duration::from_secs(3);
 
 /// UPDATE_AND_CREATE_TOPIC.
 pub fn put(door: &Arc<Door>, call: Call) {
@@ -71,30 +74,91 @@ pub fn put_list(door: &Arc<Door>, call: Call) {
     }
 }
 
+/// The names in a field of a request. None: it has no such field.
+fn names_in(call: &Call, field: &str) -> Option<Vec<String>> {
+    let names = call.cmd.ext.get(field)?.split_terminator(',');
+    Some(names.map(str::to_owned).collect())
+}
+
 fn put_all(door: &Arc<Door>, call: Call, all: Vec<(TopicConfig, TopicAttributes)>) {
-    if let Some(groups) = call.cmd.ext.get(CONSUMER_GROUPS) {
-        let groups: Vec<_> = groups.split_terminator(',').map(str::to_owned).collect();
-        return put_with_consumers(door, call, all, |_| &groups);
+    let named_groups = names_in(&call, CONSUMER_GROUPS);
+    let (mut new, mut spreading) = (Vec::new(), Vec::new());
+    for (config, attributes) in &all {
+        // The change itself reports invalid attributes.
+        let Ok(attributes) = attributes.applied(&door.set, config) else {
+            continue;
+        };
+        let changed = TopicConfig {
+            attributes,
+            ..config.clone()
+        };
+        let is_new = door.set.state().topic(&changed.topic_name).is_none();
+        if is_new || split_topics::adds_set(&door.set, &changed) {
+            new.push(changed.clone());
+        }
+        if split_topics::begins_to_spread(&door.set, &changed) {
+            spreading.push(changed);
+        }
     }
-    let names = all.iter().map(|(config, _)| config.topic_name.clone());
-    let new = Vec::from_iter(names.filter(|name| door.set.state().topic(name).is_none()));
-    if new.is_empty() || !door.set.config().has_name_servers() {
-        return put_with_consumers(door, call, all, |_| &[]);
+    if new.is_empty() && spreading.is_empty() || !door.set.config().has_name_servers() {
+        return put_with_consumers(door, call, all, |_| named_groups.as_deref().unwrap_or(&[]));
     }
-    // RocketMQ's tools do not name the groups that consume a topic in other sets.
     let shared = door.clone();
     door.set.runtime.spawn(boxed(async move {
-        let queries = &shared.topic_groups;
-        let query = |topic: String| async move { (topic.clone(), queries.groups(&topic).await) };
-        let found = stream::iter(new).map(query).buffer_unordered(MAX_QUERIES);
-        let found: BTreeMap<_, _> = found
-            .take_until(tokio::time::sleep(call.left() / 2))
-            .collect()
-            .await;
-        put_with_consumers(&shared, call, all, |topic| {
-            found.get(topic).map_or(&[], Vec::as_slice)
-        });
+        let time = (call.left() / 2).min(MAX_QUERY_TIME);
+        let targets = names_in(&call, TARGET_SETS).unwrap_or_default();
+        let found = tokio::try_join!(
+            query_other_sets(&shared, new, time),
+            refuse_splits(&shared, spreading, &targets, time)
+        );
+        match found {
+            // RocketMQ's tools do not name the groups that consume a topic in other sets.
+            Ok((found, ())) => put_with_consumers(&shared, call, all, |topic| {
+                let queried = found.get(topic).map(|found| found.groups.as_slice());
+                named_groups.as_deref().or(queried).unwrap_or(&[])
+            }),
+            Err(refusal) => shared.failed(call, refusal.into()),
+        }
     }));
+}
+
+/// What the other sets know of topics that come to this one, as far as they respond in time.
+async fn query_other_sets(
+    door: &Door,
+    topics: Vec<TopicConfig>,
+    time: Duration,
+) -> Result<BTreeMap<String, TopicElsewhere>, Refusal> {
+    let query = |changed: TopicConfig| async move {
+        let (set, topic) = (&door.set, &changed.topic_name);
+        let found = door.topic_groups.elsewhere(topic).await;
+        if split_topics::adds_set(set, &changed) && !split_topics::begins_to_spread(set, &changed) {
+            split_topics::check_further_set(set, topic, &found.spread_in)?;
+        }
+        Ok::<_, Refusal>((changed.topic_name, found))
+    };
+    let found = stream::iter(topics)
+        .map(query)
+        .buffer_unordered(MAX_QUERIES);
+    let found = found.take_until(tokio::time::sleep(time));
+    found.boxed().try_collect().await
+}
+
+/// Refuses changes with which topics begin to spread their messages, unless all sets of each topic share these.
+async fn refuse_splits(
+    door: &Door,
+    topics: Vec<TopicConfig>,
+    targets: &[String],
+    time: Duration,
+) -> Result<(), Refusal> {
+    let held = &Vec::from_iter(door.siblings.all().into_iter().map(|(name, _)| name));
+    let check = |changed: TopicConfig| async move {
+        split_topics::check(&door.set, &door.routes, &changed, (targets, held)).await
+    };
+    let checks = stream::iter(topics)
+        .map(check)
+        .buffer_unordered(MAX_QUERIES);
+    let checked = tokio::time::timeout(time, checks.boxed().try_collect()).await;
+    checked.unwrap_or_else(|_| Err(split_topics::undecided()))
 }
 
 fn put_with_consumers<'a>(

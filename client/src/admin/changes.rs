@@ -93,11 +93,13 @@ pub fn put_topic<'a>(
             let sets = routes::sets_of(transport, topic).await;
             (groups, outcome.groups_unknown) = consumer_groups(transport, &sets, topic).await;
         }
+        let writable = changes.iter().filter(|one| one.after.write_queue_nums > 0);
+        let targets = Vec::from_iter(writable.map(|one| one.set.name.as_str()));
         let mut requests = Vec::new();
         for change @ Change { set, before, after } in changes {
             let text = attributes.map(|text| super::topic_plan::attributes_for(text, change));
             let cmd = topics::put_request(before.as_ref(), after, text.as_deref(), &groups);
-            requests.push((set, cmd));
+            requests.push((set, topics::with_target_sets(cmd, &targets)));
         }
         outcome.sets = send_each(transport, requests).await;
         if order && !outcome.sets.accepted.is_empty() {

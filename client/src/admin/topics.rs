@@ -14,7 +14,7 @@ use raftmq_remoting::header::{
 use raftmq_remoting::names::AUTO_CREATE_TOPIC;
 use raftmq_remoting::{RemotingCommand, json, request_code, response_code};
 
-use super::{Admin, body_of, changes};
+use super::{Admin, BrokerSet, body_of, changes};
 use crate::error::ClientError;
 use crate::route::TopicRoute;
 
@@ -26,8 +26,11 @@ impl Admin {
         cluster: &str,
         config: &TopicConfig,
     ) -> Result<(), ClientError> {
-        for (_, addr) in self.some_masters(cluster).await? {
-            self.create_topic_at(&addr, config).await?;
+        let masters = self.some_masters(cluster).await?;
+        let names = Vec::from_iter(masters.iter().map(|(name, _)| name.as_str()));
+        let cmd = with_target_sets(put_request(None, config, None, &[]), &names);
+        for (_, addr) in &masters {
+            self.call(addr, cmd.clone()).await?;
         }
         Ok(())
     }
@@ -69,11 +72,24 @@ impl Admin {
         addr: &str,
         topics: Vec<TopicConfig>,
     ) -> Result<(), ClientError> {
+        self.put_topics_of_sets_at(addr, topics, &[]).await
+    }
+
+    /// As [`Self::put_topics_at`], for one of several `sets` that get these topics. Each of them refuses a topic whose message groups
+    /// or `duplicate.window` they cannot share.
+    pub async fn put_topics_of_sets_at(
+        &self,
+        addr: &str,
+        topics: Vec<TopicConfig>,
+        sets: &[BrokerSet],
+    ) -> Result<(), ClientError> {
         let body = json::to_bytes(&CreateTopicListRequestBody {
             topic_config_list: topics,
         });
         let cmd = RemotingCommand::request(request_code::UPDATE_AND_CREATE_TOPIC_LIST);
-        self.call(addr, cmd.with_body(body)).await.map(drop)
+        let names = Vec::from_iter(sets.iter().map(|set| set.name.as_str()));
+        let cmd = with_target_sets(cmd.with_body(body), &names);
+        self.call(addr, cmd).await.map(drop)
     }
 
     /// Entries of a consume queue of one replica.
@@ -254,6 +270,15 @@ pub(super) fn put_request(
     let mut cmd = RemotingCommand::request_with(request_code::UPDATE_AND_CREATE_TOPIC, &header);
     if !groups.is_empty() {
         cmd.ext.set("consumerGroups", groups.join(","));
+    }
+    cmd
+}
+
+/// Names the sets that get a change of topics, so that all of them refuse it if they cannot share the topics' messages. A single set
+/// may be named by its address, which would mean nothing to it.
+pub(super) fn with_target_sets(mut cmd: RemotingCommand, names: &[&str]) -> RemotingCommand {
+    if names.len() > 1 {
+        cmd.ext.set("__RAFTMQ_TARGET_SETS", names.join(","));
     }
     cmd
 }

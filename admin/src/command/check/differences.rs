@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_client::admin::topic_plan;
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, SubscriptionGroupConfig, TopicConfig};
 use raftmq_remoting::names::{is_client_group, is_system_group};
@@ -42,6 +43,13 @@ struct Contents {
     groups: BTreeMap<String, SubscriptionGroupConfig>,
     settings: Settings,
     has_bucket: bool,
+}
+
+impl Contents {
+    fn set(&self) -> BrokerSet {
+        let (name, addrs) = (self.name.clone(), self.addrs.clone());
+        BrokerSet { name, addrs }
+    }
 }
 
 /// Asks the leaders, which are named with their sets.
@@ -85,9 +93,7 @@ async fn split_topics(admin: &Admin, sets: &[Contents]) -> Option<Finding> {
     let mut topics = BTreeMap::<&str, Vec<BrokerSet>>::new();
     for set in sets {
         for topic in set.topics.values().filter(|topic| split::is_spread(topic)) {
-            let (name, addrs) = (set.name.clone(), set.addrs.clone());
-            let of_topic = topics.entry(&topic.topic_name).or_default();
-            of_topic.push(BrokerSet { name, addrs });
+            topics.entry(&topic.topic_name).or_default().push(set.set());
         }
     }
     let advice = split::advice(admin, &Vec::from_iter(topics)).await?;
@@ -232,7 +238,12 @@ fn missing_topics(set: &Contents, sets: &[Contents]) -> Option<Finding> {
     let others = sets.iter().filter(|other| other.name != set.name);
     let missing: BTreeMap<&str, &TopicConfig> = others
         .clone()
-        .flat_map(|other| &other.topics)
+        .flat_map(|other| {
+            // Brokers refuse to spread a topic over such sets.
+            let is_apart =
+                topic_plan::on_different_hosts(&[set, other].map(Contents::set)).is_some();
+            (other.topics.iter()).filter(move |(_, topic)| !(is_apart && split::is_spread(topic)))
+        })
         .filter(|(name, _)| !set.topics.contains_key(*name))
         .map(|(name, topic)| (name.as_str(), topic))
         .collect();
@@ -350,6 +361,18 @@ mod tests {
              mqadmin updateBrokerConfig -b c -k fileReservedTime -v 720\n\
              WARN  c has none of the topics that all other sets have. To copy them: mqadmin addSet c --on h:1,i:1\n"
         );
+    }
+
+    #[test]
+    fn a_fifo_topic_is_not_missing_in_a_set_of_other_machines() {
+        let (mut a, mut b) = (set("a", &["t"], None), set("b", &[], None));
+        let topic = a.topics.get_mut("t").unwrap();
+        topic
+            .attributes
+            .insert("message.type".into(), "FIFO".into());
+        assert!(missing_topics(&b, &[a.clone(), b.clone()]).is_some());
+        b.addrs[0] = "j:1".to_owned();
+        assert!(missing_topics(&b, &[a, b.clone()]).is_none());
     }
 
     /// `hours` is the `tieredStoreFileReservedTime` in its file.

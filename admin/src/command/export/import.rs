@@ -58,7 +58,9 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     }
     let put = async |addr: &str| {
         for topics in topics.chunks(AT_ONCE) {
-            admin.put_topics_at(addr, topics.to_vec()).await?;
+            admin
+                .put_topics_of_sets_at(addr, topics.to_vec(), &sets)
+                .await?;
         }
         for groups in groups.chunks(AT_ONCE) {
             admin.put_groups_at(addr, groups.to_vec()).await?;

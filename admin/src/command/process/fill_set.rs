@@ -18,7 +18,6 @@ use raftmq_remoting::response_code;
 use super::set_settings;
 use crate::brokers;
 use crate::command::access::tables;
-use crate::command::topic::split;
 use crate::output;
 use crate::sets::{self, BrokerSet, told};
 use crate::words::counted;
@@ -64,20 +63,24 @@ pub async fn run(admin: &Admin, cluster: &str, name: &str, to: &str) -> anyhow::
     let (with_window, free): (Vec<_>, Vec<_>) = rest
         .into_iter()
         .partition(|topic| loses_selector_order(topic, others.len()));
+    let mut refused = Vec::new();
     for topic in &free {
         let (groups, failures) = consumer_groups(admin, &others, &topic.topic_name).await;
         brokers::complete(&failures)?;
-        let made = admin.create_consumed_topic_at(to, topic, &groups).await;
-        made.map_err(|e| anyhow::anyhow!("{}: {}", topic.topic_name, told(&e)))?;
+        match admin.create_consumed_topic_at(to, topic, &groups).await {
+            Ok(()) => {}
+            Err(e) if e.code() == Some(response_code::ILLEGAL_OPERATION) => {
+                refused.push(topic.topic_name.as_str());
+            }
+            Err(e) => anyhow::bail!("{}: {}", topic.topic_name, told(&e)),
+        }
     }
-    let spread = free.iter().filter(|topic| split::is_spread(topic));
-    let spread = Vec::from_iter(spread.map(|topic| topic.topic_name.as_str()));
-    split::print_advice(admin, &spread).await;
     output::print(&format!(
-        "{name} has {} of the other sets\n{}{}",
-        counted(free.len(), "topic"),
+        "{name} has {} of the other sets\n{}{}{}",
+        counted(free.len() - refused.len(), "topic"),
         about_ordered(&ordered, name, to),
-        about_windows(&with_window, name, to)
+        about_windows(&with_window, name, to),
+        about_refused(&refused, name)
     ))
 }
 
@@ -262,6 +265,16 @@ pub fn keeps_order(topic: &TopicConfig) -> bool {
 /// message chooses its queue.
 pub fn loses_selector_order(topic: &TopicConfig, sets: usize) -> bool {
     sets == 1 && topic.has_home_sets()
+}
+
+fn about_refused(topics: &[&str], name: &str) -> String {
+    if topics.is_empty() {
+        return String::new();
+    }
+    format!(
+        "Not on {name}, because it cannot share duplicate.window with sets that run in other processes: {}\n",
+        topics.join(", ")
+    )
 }
 
 fn about_windows(topics: &[TopicConfig], name: &str, addr: &str) -> String {

@@ -10,7 +10,6 @@ use raftmq_remoting::body::TopicConfig;
 use raftmq_remoting::header::GetTopicConfigRequestHeader;
 use raftmq_remoting::{RemotingCommand, request_code, response_code};
 
-use crate::brokers;
 use crate::sets::told;
 use crate::words::named;
 
@@ -87,16 +86,4 @@ pub async fn advice(admin: &Admin, topics: &[(&str, Vec<BrokerSet>)]) -> Option<
          repeated send may be stored in both. To avoid that, keep such a topic on one set, or on sets that share their processes",
         named(&names, "topic")
     ))
-}
-
-/// Prints the advice for topics that a command has just changed.
-pub async fn print_advice(admin: &Admin, names: &[&str]) {
-    let mut topics = Vec::new();
-    for &name in names {
-        let sets = brokers::of_topic(admin, name, None).await;
-        topics.push((name, sets.unwrap_or_default()));
-    }
-    if let Some(advice) = advice(admin, &topics).await {
-        eprintln!("mqadmin: {advice}");
-    }
 }

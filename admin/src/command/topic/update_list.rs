@@ -20,12 +20,15 @@ pub struct Args {
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let topics = output::read_list(&args.file, "topic", |topic: &TopicConfig| &topic.topic_name)?;
     let sets = args.brokers.sets(admin).await?;
-    let put = async |addr: &str| admin.put_topics_at(addr, topics.clone()).await;
+    let put = async |addr: &str| {
+        admin
+            .put_topics_of_sets_at(addr, topics.clone(), &sets)
+            .await
+    };
     let result = brokers::change_each(&sets, put, |addr, ()| {
         format!("submit batch of topic config to {addr} success, please check the result later.")
     })
     .await;
-    let mut spread = Vec::new();
     for topic in &topics {
         if topic
             .attributes
@@ -33,9 +36,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
             .any(|key| super::update::spreads_messages(key))
         {
             super::update::print_notes(admin, &topic.topic_name).await;
-            spread.push(topic.topic_name.as_str());
         }
     }
-    super::split::print_advice(admin, &spread).await;
     result
 }

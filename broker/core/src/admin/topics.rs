@@ -95,6 +95,26 @@ pub enum TopicAttributes {
     Whole,
 }
 
+impl TopicAttributes {
+    /// The attributes that a topic has after a request with these settings.
+    ///
+    /// # Errors
+    /// An attribute is invalid, or cannot be changed.
+    pub fn applied(
+        &self,
+        set: &BrokerSet,
+        config: &TopicConfig,
+    ) -> Result<BTreeMap<String, String>, Refusal> {
+        let current = set.state().topic(&config.topic_name);
+        let current = current.as_ref().map(|c| &c.attributes);
+        let mixed = set.config().mixed_message_type;
+        match self {
+            Self::Changes(text) => attributes::alter(OF_TOPICS, current, text, mixed),
+            Self::Whole => attributes::from_map(OF_TOPICS, current, &config.attributes, mixed),
+        }
+    }
+}
+
 /// Creates or changes topics, all or none. `done` runs when the name servers have them.
 ///
 /// `consumers` are groups that consume the topics in other sets.
@@ -131,19 +151,11 @@ pub fn put_with_consumers<'a>(
     let mut entry = TopicChanges::default();
     let checked = topics.into_iter().try_for_each(|(mut config, attributes)| {
         check(set, &config)?;
-        let current = set.state().topic(&config.topic_name);
-        let current = current.as_ref().map(|c| &c.attributes);
-        let mixed = set.config().mixed_message_type;
+        config.attributes = attributes.applied(set, &config)?;
         let changes = match &attributes {
             TopicAttributes::Changes(text) => text.as_str(),
             TopicAttributes::Whole => "",
         };
-        config.attributes = match &attributes {
-            TopicAttributes::Changes(text) => attributes::alter(OF_TOPICS, current, text, mixed),
-            TopicAttributes::Whole => {
-                attributes::from_map(OF_TOPICS, current, &config.attributes, mixed)
-            }
-        }?;
         if config.keeps_batches() {
             members_know(set, "queue.type=BatchCQ", version::INNER_BATCHES)?;
         }

@@ -80,8 +80,8 @@ pub struct Routes {
     /// Asks brokers that are registered at a name server. Anybody can register one, and it could use the signature of a
     /// request for others.
     unsigned: RemotingClient,
-    /// Whether the broker at an address is of RaftMQ, and until when that is cached.
-    kinds: Mutex<HashMap<String, (bool, Instant)>>,
+    /// The result of [`Self::runs_raftmq`] for an address, and until when that is cached.
+    kinds: Mutex<HashMap<String, (Option<bool>, Instant)>>,
     topics: Cache,
     for_clients: Cache,
     peers: Arc<Peers>,
@@ -269,17 +269,19 @@ impl Routes {
     }
 
     /// The route of a topic at the name server that responds first. It is not cached, because the caller may be about to change it.
+    /// It has the sets that are electing a leader, and is empty for an unknown topic. None: no name server responds.
     pub(super) async fn latest(&self, topic: &str) -> Option<TopicRouteData> {
         let query = |name_server| {
             Box::pin(async move {
-                match self.ask(vec![name_server], topic, false).await {
-                    Err(NoRoute::NoTopic) => Ok(None),
-                    other => other.map(Some),
+                match self.ask(vec![name_server], topic, true).await {
+                    Err(NoRoute::NoTopic) => Ok(TopicRouteData::default()),
+                    other => other,
                 }
             })
         };
         let name_servers = Some(self.set.name_servers()).filter(|all| !all.is_empty())?;
-        select_ok(name_servers.into_iter().map(query)).await.ok()?.0
+        let (route, _) = select_ok(name_servers.into_iter().map(query)).await.ok()?;
+        Some(route)
     }
 
     async fn ask(
@@ -376,12 +378,15 @@ impl Routes {
     /// Whether a broker is of RaftMQ and so serves gRPC. RocketMQ's brokers in the same cluster do not. A broker that
     /// does not answer is as it was before.
     pub async fn is_ours(&self, broker: &BrokerData) -> bool {
+        self.runs_raftmq(broker).await == Some(true)
+    }
+
+    /// None: the broker has never responded.
+    pub(super) async fn runs_raftmq(&self, broker: &BrokerData) -> Option<bool> {
         if broker.broker_name == self.set.config().name {
-            return true;
+            return Some(true);
         }
-        let Some(addr) = broker.broker_addrs.values().next() else {
-            return false;
-        };
+        let addr = broker.broker_addrs.values().next()?;
         // This machine may be cut off from that member.
         let has_member = |set: &Arc<BrokerSet>| {
             set.replica
@@ -391,7 +396,7 @@ impl Routes {
                 .any(|one| one.client_addr == *addr)
         };
         if self.set.siblings().iter().any(has_member) {
-            return true;
+            return Some(true);
         }
         let known = self.kinds.lock().get(addr).copied();
         if let Some((ours, until)) = known
@@ -404,11 +409,11 @@ impl Routes {
         let (ours, time) = match answer {
             // A broker with authentication refuses the request. RaftMQ's marks its refusal.
             Ok(answer) => match answer.code {
-                response::NO_PERMISSION => (answer.ext.contains(OF_RAFTMQ), KNOWN),
-                code => (code == response::SUCCESS, KNOWN),
+                response::NO_PERMISSION => (Some(answer.ext.contains(OF_RAFTMQ)), KNOWN),
+                code => (Some(code == response::SUCCESS), KNOWN),
             },
             // It may answer soon.
-            Err(_) => (known.is_some_and(|(ours, _)| ours), SILENT),
+            Err(_) => (known.and_then(|(ours, _)| ours), SILENT),
         };
         let mut kinds = self.kinds.lock();
         if kinds.len() >= MAX_KNOWN {

@@ -1,5 +1,5 @@
-//! QUERY_TOPIC_GROUPS: a set learns from the other replicas of the cluster which groups consume a topic, when one has started,
-//! or which settings a topic and a group have in another set.
+//! QUERY_TOPIC_GROUPS: a set learns from the other replicas of the cluster which groups consume a topic and which sets spread it,
+//! when a group has started, or which settings a topic and a group have in another set.
 //!
 //! A replica responds for all sets of its process, and needs no leader for that. Replicas that do not respond in time are left out.
 
@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::hop;
 use super::peer_connector::peer_connector;
 use super::routes::{MAX_PEERS, Routes};
+use super::split_topics::is_spread_in;
 use crate::consume::pop::Pops;
 use crate::names;
 use crate::set::BrokerSet;
@@ -77,6 +78,9 @@ type CachedSettings = HashMap<[String; 3], (ReportedSettings, Instant)>;
 pub struct TopicGroups {
     /// The groups with offsets, if the request names no group.
     groups: BTreeSet<String>,
+    /// The sets in which the topic's messages choose their set, if the request names no group.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    spread_in: BTreeSet<String>,
     /// The time since the first request of the named group.
     age_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,12 +105,25 @@ impl TopicGroups {
             }
             match request.ext.get(GROUP) {
                 Some(group) => found.age_ms = found.age_ms.max(set.group_age_ms(group, topic)),
-                None => found.groups.extend(set.state().groups_with_offsets(topic)),
+                None => {
+                    found.groups.extend(set.state().groups_with_offsets(topic));
+                    let spreads = is_spread_in(set, topic).then(|| set.config().name.clone());
+                    found.spread_in.extend(spreads);
+                }
             }
         }
         found.lacks_settings = request.ext.contains(SET) && found.settings.is_none();
         found
     }
+}
+
+/// What a set needs to know of the others before it gets a topic.
+#[derive(Default)]
+pub struct TopicElsewhere {
+    /// The groups that have offsets of the topic in the sets of other processes.
+    pub groups: Vec<String>,
+    /// The sets of any process in which the topic's messages choose their set.
+    pub spread_in: BTreeSet<String>,
 }
 
 /// An address, and the name of a set that has a replica there.
@@ -214,11 +231,19 @@ impl TopicGroupQueries {
         settings
     }
 
-    /// The groups that have offsets of a topic in the sets of other processes.
-    pub async fn groups(&self, topic: &str) -> Vec<String> {
-        let responses = self.query(topic, None, BTreeMap::new()).await;
-        let groups = responses.into_iter().flat_map(|found| found.groups);
-        groups.filter(|group| names::is_group_name(group)).collect()
+    /// Queries the other sets that have a topic.
+    pub async fn elsewhere(&self, topic: &str) -> TopicElsewhere {
+        let mut all = TopicElsewhere::default();
+        for found in self.query(topic, None, BTreeMap::new()).await {
+            all.groups.extend(found.groups);
+            all.spread_in.extend(found.spread_in);
+        }
+        all.groups.retain(|group| names::is_group_name(group));
+        for set in self.set.others_in_routes() {
+            let spreads = is_spread_in(&set, topic).then(|| set.config().name.clone());
+            all.spread_in.extend(spreads);
+        }
+        all
     }
 
     /// The highest age of a group at any replica but this one.

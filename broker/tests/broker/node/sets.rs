@@ -9,6 +9,7 @@ mod kept_keys;
 mod moved_sets;
 mod one_group;
 mod repeated_commits;
+mod split_topics;
 mod spread_topics;
 
 use std::collections::{BTreeMap, BTreeSet};

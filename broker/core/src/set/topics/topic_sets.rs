@@ -221,6 +221,26 @@ impl<S: Spread> TopicSets<S> {
         }
     }
 
+    /// Whether the set takes spread messages of a topic after this change, and takes none now. Permissions do not count, because
+    /// they are changed for a while, and also for a whole set.
+    pub fn begins_with(set: &BrokerSet, changed: &TopicConfig) -> bool {
+        let takes = |topic: &TopicConfig| S::applies(topic) && topic.write_queue_nums > 0;
+        let now = set.state().topic(&changed.topic_name);
+        takes(changed) && !now.is_some_and(|now| takes(&now))
+    }
+
+    /// The sets with which this one would share the messages of a topic, itself among them.
+    pub fn possible_partners(set: &BrokerSet, topic: &str) -> BTreeSet<String> {
+        let siblings = &set.siblings();
+        let mut list = Self::of_partners(partners(set, siblings, share_processes));
+        if let Some(stored) = Self::stored(set, topic) {
+            list.partners.extend(stored.partners);
+        }
+        let list = list.merged(set, siblings, topic);
+        let partners = list.partners.clone();
+        &partners | &list.updated(set, siblings, topic).sets
+    }
+
     /// The command that goes with a change of a topic, if the topic begins or ceases to be spread.
     pub fn with_change(set: &BrokerSet, config: &TopicConfig) -> Option<Command> {
         let topic = &config.topic_name;

@@ -101,10 +101,12 @@ async fn a_consumer_gets_no_settings_while_the_set_of_its_topic_is_silent() {
     };
     let mut holder = Host::start(&["b"], at_fixed_port).await;
     create_ordered(&holder, "b").await;
-    topic(&without_group.admin("c"), "T", "FIFO")
-        .await
-        .assert_ok();
-    server.until_routed("T").await;
+    super::spread_topics::create_without_sets(&without_group, "c", "T").await;
+    eventually("both sets are routed", async || {
+        let route = server.routes().route("T", false);
+        route.is_some_and(|route| route.queue_datas.len() == 2)
+    })
+    .await;
     let mut client = Client::new(&entry.addr("a"), "c").await;
     queues(&mut client, "T").await;
 

@@ -41,11 +41,11 @@ pub async fn until_stored(process: &Host, sets: &str) {
     .await;
 }
 
-/// Creates the topic as an older program does, which stores no sets.
-async fn create_without_sets(process: &Host, name: &str) {
+/// Creates a FIFO topic as an older program does, which stores no sets and refuses none.
+pub async fn create_without_sets(process: &Host, name: &str, topic: &str) {
     let set = process.services[name].set();
     let config = TopicConfig {
-        topic_name: "F".to_owned(),
+        topic_name: topic.to_owned(),
         read_queue_nums: 2,
         write_queue_nums: 2,
         attributes: [("message.type".to_owned(), "FIFO".to_owned())].into(),
@@ -69,7 +69,7 @@ async fn a_learner_joins(has_secret: bool, is_old_topic: bool) {
     let process = Host::start(&SETS, change.clone()).await;
     for name in SETS {
         match is_old_topic {
-            true => create_without_sets(&process, name).await,
+            true => create_without_sets(&process, name, "F").await,
             false => topic(&process.admin(name), "F", "FIFO").await.assert_ok(),
         }
     }
