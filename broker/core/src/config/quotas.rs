@@ -33,7 +33,8 @@ pub struct Quota {
     pub refuses: bool,
 }
 
-/// `Topic:Orders=1000/s,5MiB/s;User:*=200/s,refuse;Client:*=50connections,16inFlight`. The name `*` stands for all names without a quota of their own.
+/// `Topic:Orders=1000/s,5MiB/s;User:*=200/s,refuse;Client:*=50connections,16inFlight`. A `*` in a name stands for any text.
+/// Each name that matches gets the whole quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quotas(BTreeMap<QuotaKind, BTreeMap<String, Quota>>);
 
@@ -62,11 +63,25 @@ impl fmt::Display for QuotaKind {
     }
 }
 
+/// Whether a pattern with at least one `*` covers a name.
+fn matches(pattern: &str, name: &str) -> bool {
+    let rest = || {
+        let (prefix, pattern) = pattern.split_once('*')?;
+        let (middle, suffix) = pattern.rsplit_once('*').unwrap_or(("", pattern));
+        let rest = name.strip_prefix(prefix)?.strip_suffix(suffix)?;
+        (middle.split('*')).try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
+    };
+    rest().is_some()
+}
+
 impl Quotas {
-    /// The quota of a topic, a group, a user or an address.
+    /// The quota of a topic, a group, a user or an address: its own, or that of the longest pattern that matches.
     pub fn find(&self, kind: QuotaKind, name: &str) -> Option<&Quota> {
         let of_kind = self.0.get(&kind)?;
-        of_kind.get(name).or_else(|| of_kind.get("*"))
+        of_kind.get(name).or_else(|| {
+            let matching = of_kind.iter().filter(|(pattern, _)| matches(pattern, name));
+            Some(matching.max_by_key(|(pattern, _)| pattern.len())?.1)
+        })
     }
 
     /// Whether there is a quota of this kind.
@@ -164,7 +179,9 @@ impl FromStr for Quotas {
                         let addr: IpAddr = name.parse().ok()?;
                         addr.to_canonical().to_string()
                     }
-                    _ => name.to_owned(),
+                    // A name of blanks stays: no value that a set may have stored becomes invalid.
+                    _ if name.trim().is_empty() => name.to_owned(),
+                    _ => name.trim().to_owned(),
                 };
                 // Other settings limit the messages that a group has in flight.
                 let fits = match kind {
@@ -194,6 +211,25 @@ impl fmt::Display for Quotas {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_most_specific_pattern_limits_a_name() {
+        let text = "Topic:*=1/s;Topic:pay-*=2/s;Topic:pay-eu-*=3/s;Topic: pay-eu-q =4/s;Topic:*-test-*x=5/s";
+        let quotas: Quotas = text.parse().unwrap();
+        for (name, messages) in [
+            ("pay", 1),
+            ("repay-q", 1),
+            ("pay-", 2),
+            ("pay-q", 2),
+            ("pay-eu-r", 3),
+            ("pay-eu-q", 4),
+            ("a-test-x", 5),
+            ("a-test-xy", 1),
+        ] {
+            let quota = quotas.find(QuotaKind::Topic, name).unwrap();
+            assert_eq!(quota.messages, Some(messages), "{name}");
+        }
+    }
 
     #[test]
     fn quotas_are_read_and_shown() {
