@@ -6,12 +6,17 @@
 //! | `RAFTMQ_TLS` | `true`, or a PEM file with the certificates that have signed the servers'; else `-Dtls.enable` and `-Dtls.client.trustCertPath` in `JAVA_OPT`; else the profile's `caFile` |
 //! | `RAFTMQ_TLS_CERTIFICATE`, `RAFTMQ_TLS_KEY` | PEM files with a certificate of the tool's own, where servers ask for one |
 
-use std::path::{Path, PathBuf};
+mod unused_lines;
 
+use std::path::{Path, PathBuf};
+use std::sync::Once;
+
+use raftmq_remoting::printable;
 use raftmq_remoting::settings_text::{self, is_blank};
 use raftmq_remoting::signature::Credentials;
 use raftmq_remoting::tls::ClientTls;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::config::ClientConfig;
@@ -37,31 +42,59 @@ pub struct Profile {
     pub peer_secret_file: Option<PathBuf>,
 }
 
+/// The tools for which a profile was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    RaftMq,
+    RocketMq,
+}
+
 impl Profile {
-    /// Reads the file that the environment names. Without one, the profile is empty.
+    /// Reads the file that the environment names. Without one, the profile is empty. Ignored lines are named on stderr, once.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    /// As [`Self::read`]. But RocketMQ's tools share the file in `ROCKETMQ_HOME`, so its unusable lines are only named.
     pub fn of_tool() -> Result<Self, ClientError> {
+        static WARNING: Once = Once::new();
         let java = variable("ROCKETMQ_HOME").map(|home| home.join("conf/tools.yml"));
-        let path = variable("RAFTMQ_CREDENTIALS").or(java.filter(|path| path.exists()));
-        path.map_or_else(|| Ok(Self::default()), |path| Self::read(&path))
+        let (path, owner) = match (variable("RAFTMQ_CREDENTIALS"), java) {
+            (Some(path), _) => (path, Owner::RaftMq),
+            (None, Some(path)) if path.exists() => (path, Owner::RocketMq),
+            _ => return Ok(Self::default()),
+        };
+        let (profile, ignored) = Self::load(&path, owner)?;
+        if !ignored.is_empty() {
+            let warning = format!("warning: {}: {}", path.display(), ignored.join("; "));
+            WARNING.call_once(|| printable::to_stderr(&warning));
+        }
+        Ok(profile)
     }
 
     /// # Errors
-    /// The file cannot be read, or has half of a user.
+    /// The file cannot be read, is empty, has half of a user, or has a line in whose place a default would be used.
     pub fn read(path: &Path) -> Result<Self, ClientError> {
+        Ok(Self::load(path, Owner::RaftMq)?.0)
+    }
+
+    /// Returns the profile, and a phrase for each ignored line.
+    fn load(path: &Path, owner: Owner) -> Result<(Self, Vec<String>), ClientError> {
         let invalid = |why: String| ClientError::Invalid(format!("{}: {why}", path.display()));
         let bytes = std::fs::read(path).map_err(|error| invalid(error.to_string()))?;
-        let keys = Keys::of_yaml(&settings_text::decode(&bytes).text)
-            .unwrap_or_else(|_| Keys::of_properties(&bytes));
+        let (keys, unused) = unused_lines::read(&bytes);
+        if owner == Owner::RaftMq && unused_lines::is_empty(&bytes) {
+            return Err(invalid("the profile has no settings".to_owned()));
+        }
+        if owner == Owner::RaftMq && !unused.dropped.is_empty() {
+            return Err(invalid(unused.dropped.join("; ")));
+        }
         let file = |name: &Option<String>| Some(path.with_file_name("").join(trimmed(name)?));
-        Ok(Self {
+        let profile = Self {
             user: read(&bytes).map_err(invalid)?,
             name_servers: trimmed(&keys.namesrv_addr).map(str::to_owned),
             ca_file: file(&keys.ca_file),
             peer_secret_file: file(&keys.peer_secret_file),
-        })
+        };
+        Ok((profile, [unused.dropped, unused.repeated].concat()))
     }
 
     /// Returns the name servers of a tool that has no option for them: `NAMESRV_ADDR`, the profile's, or the local one.
@@ -161,14 +194,17 @@ struct Keys {
     peer_secret_file: Option<String>,
 }
 
+fn yaml<T: DeserializeOwned + Default>(text: &str) -> Result<T, serde_saphyr::Error> {
+    // A snippet would show the password.
+    let options = serde_saphyr::options! {
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        with_snippet: false,
+    };
+    serde_saphyr::from_str_with_options::<Option<T>>(text, options).map(Option::unwrap_or_default)
+}
+
 impl Keys {
     fn of_yaml(text: &str) -> Result<Self, String> {
-        // A snippet would show the password.
-        let options = serde_saphyr::options! {
-            duplicate_keys: DuplicateKeyPolicy::LastWins,
-            with_snippet: false,
-        };
-        let keys = serde_saphyr::from_str_with_options::<Option<Self>>(text, options);
         let place = |error: serde_saphyr::Error| match error.location() {
             Some(at) => format!("line {}, column {}", at.line(), at.column()),
             None => "the text".to_owned(),
@@ -179,7 +215,7 @@ impl Keys {
                 place(error)
             )
         };
-        keys.map(Option::unwrap_or_default).map_err(why)
+        yaml(text).map_err(why)
     }
 
     fn of_properties(bytes: &[u8]) -> Self {

@@ -523,10 +523,11 @@ async fn a_refused_tool_names_the_remedy_and_no_recovery() {
         ))
         .await;
     expect(0, "", init(&machines.dir.path().join("other"), "--hosts a"));
+    let user = format!("accessKey: admin\nsecretKey: \"{password}\"\n");
     for (old, new, remedy) in [
-        ("caFile", "unused", "requires TLS: set RAFTMQ_CREDENTIALS"),
+        ("caFile", "#", "requires TLS: set RAFTMQ_CREDENTIALS"),
         ("ca.pem", "other/ca.pem", "runs, but TLS fails"),
-        ("Key", "Unused", "requires a user: set RAFTMQ_CREDENTIALS"),
+        (&user, "", "requires a user: set RAFTMQ_CREDENTIALS"),
         (&password, "forgotten", "rejects the user or the password"),
         ("admin", "shop", "lacks a permission"),
     ] {
