@@ -24,7 +24,7 @@ pub fn user_remedy(error: &str) -> Option<&'static str> {
         )
     } else if denies_user && has(" has no permission to access ") {
         Some(
-            "this user lacks a permission: grant it with mqadmin createAcl, or set RAFTMQ_CREDENTIALS to another user's file",
+            "this user lacks a permission: grant it with mqadmin createAcl (list its present actions on that resource too, or it loses them), or set RAFTMQ_CREDENTIALS to another user's file",
         )
     } else if has("code 16: check signature failed")
         || denies_user && (has(" is not found") || has(" is disabled"))

@@ -2,6 +2,7 @@
 
 mod plain;
 mod policies;
+mod replaced;
 pub mod tables;
 mod users;
 
@@ -24,7 +25,7 @@ pub enum Command {
     ListUser(users::ListArgs),
     /// Copies users from one broker set to another
     CopyUser(users::CopyArgs),
-    /// Sets a user's permissions on a resource
+    /// Sets a user's permissions on a resource, in place of those that it has there
     CreateAcl(policies::PutArgs),
     /// Does the same as createAcl
     UpdateAcl(policies::PutArgs),

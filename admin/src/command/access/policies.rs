@@ -4,6 +4,7 @@ use raftmq_client::Admin;
 use raftmq_remoting::body::{AclInfo, PolicyEntryInfo, PolicyInfo};
 use raftmq_remoting::header::ExplainAccessRequestHeader;
 
+use super::replaced::put_policies;
 use super::{change, listed, once};
 use crate::brokers::{self, Brokers};
 use crate::output;
@@ -61,7 +62,7 @@ pub async fn put(admin: &Admin, args: &PutArgs, what: &str) -> anyhow::Result<()
         }],
         subject: Some(args.subject.clone()),
     };
-    let put = async |addr: &str| admin.put_policies_at(addr, &info).await;
+    let put = async |addr: &str| put_policies(admin, addr, &info).await;
     change(admin, &args.brokers, what, put).await
 }
 
@@ -198,7 +199,7 @@ pub async fn copy(admin: &Admin, args: &CopyArgs) -> anyhow::Result<()> {
         if !subjects.is_empty() && !subjects.contains(&subject) {
             continue;
         }
-        admin.put_policies_at(&args.to, &info).await?;
+        put_policies(admin, &args.to, &info).await?;
         let CopyArgs { from, to, .. } = args;
         output::print(&format!(
             "copy acl of {subject} from {from} to {to} success.\n"

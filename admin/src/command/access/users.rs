@@ -200,7 +200,21 @@ pub async fn copy(admin: &Admin, args: &CopyArgs) -> anyhow::Result<()> {
             );
         }
         match admin.user_at(&args.to, name).await? {
-            Some(_) => admin.update_user_at(&args.to, user).await?,
+            Some(old) => {
+                admin.update_user_at(&args.to, user).await?;
+                let rights = |user: &UserInfo| {
+                    [&user.user_type, &user.user_status]
+                        .map(|text| text.as_deref().unwrap_or("-"))
+                        .join(", ")
+                };
+                let (old, new) = (rights(&old), rights(user));
+                if old != new {
+                    eprintln!(
+                        "mqadmin: {}: the user {name} was ({old}), and is now ({new})",
+                        args.to
+                    );
+                }
+            }
             None => admin.create_user_at(&args.to, user).await?,
         }
         let CopyArgs { from, to, .. } = args;
