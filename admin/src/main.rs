@@ -16,6 +16,7 @@ mod command;
 mod elsewhere;
 mod java_text;
 mod lag;
+mod lists;
 mod output;
 mod password;
 mod progress;

@@ -14,9 +14,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use console::Term;
 use raftmq_remoting::clock::machine_ms;
-use raftmq_remoting::{json_file, printable};
+use raftmq_remoting::printable;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::{status_line, times};
 
@@ -147,26 +146,7 @@ pub fn print_different(lines: impl Iterator<Item = String>) -> anyhow::Result<()
     print(&lines.concat())
 }
 
-/// The objects in a file with a JSON array. `what` they are, such as `topic`, stands in errors; each has a `name`.
-///
-/// # Errors
-/// It cannot be read, is no such array, or has no object; an object has no name.
-pub fn read_list<T: DeserializeOwned>(
-    file: &str,
-    what: &str,
-    name: fn(&T) -> &str,
-) -> anyhow::Result<Vec<T>> {
-    let read = || {
-        let text = std::fs::read(file)?;
-        let list: Vec<T> = json_file::from_slice(&text)?;
-        anyhow::ensure!(!list.is_empty(), "the list is empty");
-        if let Some(nth) = list.iter().position(|one| name(one).is_empty()) {
-            bail!("{what} {} has no {what}Name", nth + 1);
-        }
-        Ok(list)
-    };
-    read().with_context(|| file.to_owned())
-}
+pub use crate::lists::read as read_list;
 
 /// JSON in many lines.
 pub fn pretty(found: &impl Serialize) -> String {
