@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::find::find;
 use crate::output;
+use crate::sets::{self, BrokerSet};
 use crate::{brokers, table, times};
 
 #[derive(clap::Args)]
@@ -68,7 +69,40 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         bail!("no message with the key {} in {}", args.key, args.topic);
     }
     let rows: Vec<_> = found.into_iter().map(|f| Row::from(f.message)).collect();
-    output::show(&rows, |rows| render(rows))
+    output::show(&rows, |rows| render(rows))?;
+    for set in &sets {
+        if let Some(end) = end_of_unlisted(admin, set, &query, &rows).await {
+            eprintln!(
+                "mqadmin: {} has more messages with this key: list older ones with -e {end}",
+                set.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The store time of a set's newest message that is not among the `rows`. A broker limits the number and the bytes of the
+/// messages in a response, and does not say when it has left some out.
+async fn end_of_unlisted(
+    admin: &Admin,
+    set: &BrokerSet,
+    query: &QueryMessageRequestHeader,
+    rows: &[Row],
+) -> Option<i64> {
+    let listed = Vec::from_iter(rows.iter().filter(|row| row.broker_name == set.name));
+    let oldest = listed.iter().map(|row| row.store_timestamp).min()?;
+    let equally_old = listed.iter().filter(|row| row.store_timestamp == oldest);
+    let query = QueryMessageRequestHeader {
+        end_timestamp: oldest,
+        max_num: equally_old.count() as i32 + 1,
+        ..query.clone()
+    };
+    let ask = async |addr: &str| admin.messages_by_key_at(addr, &set.name, &query).await;
+    let (_, found) = sets::reach(&set.addrs, ask).await.ok()?;
+    let place = |row: &Row| (row.queue_id, row.queue_offset);
+    let unlisted = found.into_iter().map(Row::from);
+    let unlisted = unlisted.filter(|one| listed.iter().all(|row| place(row) != place(one)));
+    unlisted.map(|one| one.store_timestamp).max()
 }
 
 fn render(rows: &[Row]) -> String {

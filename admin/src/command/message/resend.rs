@@ -86,10 +86,11 @@ fn read(input: impl BufRead) -> anyhow::Result<(Vec<Line>, BTreeSet<i64>)> {
                 ended.extend(positions.filter_map(serde_json::Value::as_i64));
             }
             "entry" => {}
-            _ => bail!(
+            "damage" | "unreadable" => bail!(
                 "the dump reports damage after {}: remove that line to send the rest",
                 counted(messages.len(), "message")
             ),
+            _ => bail!("the input is not from mqstore dump: a line has no known type"),
         }
     }
     Ok((messages, ended))
