@@ -1,6 +1,7 @@
 //! Times as operators write and read them, in the time zone of this machine.
 
 use chrono::{DateTime, Local, NaiveDateTime};
+use raftmq_client::admin::times::checked_ms;
 use raftmq_remoting::clock::machine_ms;
 
 fn format(ms: i64, format: &str) -> String {
@@ -37,13 +38,13 @@ pub fn or_none(ms: i64) -> String {
 /// Reads `now`, milliseconds since 1970, or `yyyy-MM-dd#HH:mm:ss:SSS`.
 ///
 /// # Errors
-/// It is none of them.
+/// It is none of them, or a number in another unit.
 pub fn parse(text: &str) -> Result<i64, String> {
     if text == "now" {
         return Ok(machine_ms());
     }
     if let Ok(ms) = text.parse() {
-        return Ok(ms);
+        return checked_ms(ms);
     }
     // An hour that exists twice means the first one.
     NaiveDateTime::parse_from_str(text, "%Y-%m-%d#%H:%M:%S:%3f")

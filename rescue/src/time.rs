@@ -1,12 +1,13 @@
 //! Times in commands and output.
 
 use chrono::{DateTime, Local, NaiveDateTime, SecondsFormat, TimeZone, Utc};
+use raftmq_client::admin::times::checked_ms;
 
 /// Milliseconds since the epoch, from a number, from RFC 3339, or from `yyyy-MM-dd HH:mm:ss` in this machine's time
 /// zone.
 pub fn parse(text: &str) -> Result<i64, String> {
     if let Ok(ms) = text.parse() {
-        return Ok(ms);
+        return checked_ms(ms);
     }
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Ok(time.timestamp_millis());
@@ -46,6 +47,7 @@ mod tests {
         assert_eq!(parse(&show(ms)), Ok(ms));
         assert!(parse("2026-01-31 03:00:00").is_ok());
         assert!(parse("yesterday").is_err());
+        assert!(parse("1769828400").is_err(), "seconds");
         assert_eq!(show(i64::MAX), i64::MAX.to_string());
     }
 }

@@ -8,6 +8,7 @@ mod follow;
 mod groups;
 mod harness;
 mod messages;
+mod mistakes;
 mod names;
 mod password_prompt;
 mod pseudo_terminal;

@@ -10,6 +10,8 @@ use raftmq_broker_core::admin::views::values::{
 };
 use raftmq_client::admin::Responses;
 use raftmq_client::admin::changes::{Change, delete_group, most_common, put_group, reset_offsets};
+use raftmq_client::admin::resets::{Outcome, ReadBack, Watch};
+use raftmq_client::admin::times::checked_ms;
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::header::ResetOffsetRequestHeader;
 use serde::Deserialize;
@@ -241,7 +243,7 @@ impl Reset {
             To::Word(word) if word == "start" => Some(0),
             To::Word(word) if word == "end" => Some(END),
             To::Word(word) => return Err(Problem::bad(format!("to={word:?} is not start or end"))),
-            To::Time { time } => Some(time.0.max(0)),
+            To::Time { time } => Some(checked_ms(time.0).map_err(Problem::bad)?.max(0)),
             To::Offsets { .. } => None,
         })
     }
@@ -292,6 +294,39 @@ async fn moves<'a>(
         all.extend(queues.map(|queue| (&**line, queue)));
     }
     Ok((all, left_out))
+}
+
+/// The warnings about the offsets after a reset.
+///
+/// # Errors
+/// The reset was undone.
+fn doubts(read_back: &ReadBack) -> Result<Vec<Text>, Problem> {
+    let mut warnings = Vec::new();
+    for finding in &read_back.findings {
+        let args: [(&str, &dyn std::fmt::Display); 6] = [
+            ("queues", &finding.queues),
+            ("set", &finding.first.broker_name),
+            ("queue", &finding.first.queue_id),
+            ("from", &finding.before),
+            ("to", &finding.target),
+            ("now", &finding.now),
+        ];
+        let sentence = finding.to_string();
+        warnings.push(match finding.outcome {
+            Outcome::Returned => Text::new("resetReturned", &args, &sentence),
+            Outcome::NotReached => Text::new("resetNotReached", &args, &sentence),
+            _ => return Err(Problem::refused(sentence)),
+        });
+    }
+    for (set, why) in &read_back.unread {
+        let sentence = "The offsets in {set} were not read back: {why}";
+        warnings.push(Text::new(
+            "resetUnread",
+            &[("set", set), ("why", why)],
+            sentence,
+        ));
+    }
+    Ok(warnings)
 }
 
 /// POST /groups/{group}/reset
@@ -352,10 +387,11 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
         // Consumers that reset their offsets themselves go by the time alone, and must not skip to the end.
         is_force: wanted.timestamp()?.is_some(),
     };
-    if wanted.queues.is_none() && header.is_force {
-        let mut sets = Vec::from_iter(moves.iter().map(|(line, _)| line.target()));
-        sets.dedup();
-        left_out.all_accepted(reset_offsets(&asked, &sets, &header).await)?;
+    let mut sets = Vec::from_iter(moves.iter().map(|(line, _)| line.target()));
+    sets.dedup();
+    let watch = Watch::start(&asked, &sets, group, &wanted.topic).await;
+    let responses = if wanted.queues.is_none() && header.is_force {
+        reset_offsets(&asked, &sets, &header).await
     } else {
         let mut all = Responses::default();
         for (line, queue) in &moves {
@@ -371,8 +407,11 @@ pub async fn reset(asked: Asked) -> Result<Reply, Problem> {
                 all.accepted.push(one);
             }
         }
-        left_out.all_accepted(all)?;
-    }
+        all
+    };
+    let read_back = watch.read_back(&responses).await;
+    left_out.all_accepted(responses)?;
+    warnings.extend(doubts(&read_back)?);
     let known = moves.iter().filter_map(|(line, queue)| {
         let offset = Big(queue.committed?);
         Some(json!({"set": line.name, "queue": queue.queue, "offset": offset}))

@@ -12,6 +12,7 @@ use raftmq_broker_core::admin::messages::{
 };
 use raftmq_broker_core::admin::views::life::AskLife;
 use raftmq_broker_core::admin::views::values::{Big, Maybe, answers, requests};
+use raftmq_client::admin::times::checked_ms;
 use raftmq_remoting::clock::machine_ms;
 use raftmq_remoting::names::dlq_topic;
 
@@ -94,8 +95,11 @@ fn limit(query: &Query) -> Result<usize, Problem> {
 
 /// The wanted time, ms since 1970.
 fn times(query: &Query) -> Result<(i64, i64), Problem> {
-    let begin = query.number("begin")?.unwrap_or(0);
-    Ok((begin, query.number("end")?.unwrap_or(i64::MAX)))
+    let time = |name, default| {
+        let checked = checked_ms(query.number(name)?.unwrap_or(default));
+        checked.map_err(|why| Problem::bad(format!("{name}: {why}")))
+    };
+    Ok((time("begin", 0)?, time("end", i64::MAX)?))
 }
 
 fn known_time(time: i64) -> Maybe<Big> {

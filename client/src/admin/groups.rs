@@ -15,6 +15,14 @@ use raftmq_remoting::{RemotingCommand, json, request_code};
 use super::{Admin, Transport};
 use crate::error::ClientError;
 
+/// The attribute and the value with which every gRPC consumer of a group gets every message.
+pub const BROADCAST: (&str, &str) = ("delivery.mode", "broadcast");
+
+/// Whether a group has [`BROADCAST`].
+pub fn broadcasts(group: &SubscriptionGroupConfig) -> bool {
+    (group.attributes.get(BROADCAST.0)).is_some_and(|mode| mode == BROADCAST.1)
+}
+
 impl Admin {
     /// Creates or changes a consumer group on every master of a cluster.
     pub async fn create_group(
@@ -167,9 +175,7 @@ impl Admin {
         group: &str,
         topic: &str,
     ) -> Result<ConsumeStats, ClientError> {
-        let mut cmd = stats_request(group, Some(topic));
-        cmd.ext.set(extra::REAL_OFFSETS, "true");
-        self.fetch(addr, cmd).await
+        self.fetch(addr, offsets_request(group, topic)).await
     }
 
     /// The members of a group that one broker knows.
@@ -178,12 +184,7 @@ impl Admin {
         addr: &str,
         group: &str,
     ) -> Result<ConsumerConnection, ClientError> {
-        let header = GetConsumerConnectionListRequestHeader {
-            consumer_group: group.to_owned(),
-        };
-        let cmd =
-            RemotingCommand::request_with(request_code::GET_CONSUMER_CONNECTION_LIST, &header);
-        self.fetch(addr, cmd).await
+        self.fetch(addr, connection_request(group)).await
     }
 
     /// The queue's broker as a name server has it now: an administrator must not act on an old route.
@@ -200,6 +201,19 @@ fn stats_request(group: &str, topic: Option<&str>) -> RemotingCommand {
         topic_list: None,
     };
     RemotingCommand::request_with(request_code::GET_CONSUME_STATS, &header)
+}
+
+pub(super) fn offsets_request(group: &str, topic: &str) -> RemotingCommand {
+    let mut cmd = stats_request(group, Some(topic));
+    cmd.ext.set(extra::REAL_OFFSETS, "true");
+    cmd
+}
+
+pub(super) fn connection_request(group: &str) -> RemotingCommand {
+    let header = GetConsumerConnectionListRequestHeader {
+        consumer_group: group.to_owned(),
+    };
+    RemotingCommand::request_with(request_code::GET_CONSUMER_CONNECTION_LIST, &header)
 }
 
 pub(super) fn put_request(config: &SubscriptionGroupConfig) -> RemotingCommand {

@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use raftmq_client::Admin;
+use raftmq_client::admin::shell::quoted;
 use raftmq_remoting::body::SubscriptionGroupConfig;
 use raftmq_remoting::message::perm;
 use raftmq_remoting::names;
@@ -49,7 +50,7 @@ impl OldBroker<'_> {
         }
         for (name, group) in self.admin.groups_at(addr).await? {
             if group.broker_id != 0 && !names::is_system_group(&name) {
-                let id = group.broker_id;
+                let (name, id) = (quoted(&name), group.broker_id);
                 commands.push(format!(
                     "mqadmin updateSubGroup -b {addr} -g {name} -i {id}"
                 ));

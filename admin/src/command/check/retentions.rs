@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_client::admin::shell::quoted;
 use raftmq_remoting::body::TopicConfig;
 
 use super::{Finding, Level};
@@ -98,6 +99,7 @@ pub fn of_topics(sets: &[SetRetention<'_>]) -> Vec<Finding> {
         shorter(hours, &format!("the topic {topic}"), |set, hours| {
             // For a topic, -1 stands for the set's retention, which may be shorter than for ever.
             let hours = hours.min(f64::from(i32::MAX));
+            let topic = quoted(topic);
             format!("mqadmin updateTopic -b {set} -t {topic} -a +{RESERVE_TIME}={hours}")
         })
     };

@@ -2,13 +2,14 @@
 
 use anyhow::{anyhow, bail};
 use raftmq_client::admin::changes;
+use raftmq_client::admin::resets::{Outcome, Watch};
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{MessageQueue, OffsetWrapper, ResetOffsetBody};
 use raftmq_remoting::header::ResetOffsetRequestHeader;
 use raftmq_remoting::offset_jump;
 use serde::Serialize;
 
-use crate::sets::{BrokerSet, none_failed};
+use crate::sets::{BrokerSet, none_failed, told};
 use crate::{brokers, output, table, times};
 
 /// The timestamp that stands for the end of each queue.
@@ -60,7 +61,8 @@ pub struct Args {
 }
 
 /// # Errors
-/// There is no such topic or group, the answer was no, or a set refuses. The other sets have done it then.
+/// There is no such topic or group, the answer was no, or a set refuses. The other sets have done it then. Or the
+/// reset was undone.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
     let mut sets = match &args.addr {
         Some(place) => vec![brokers::at(admin, place).await?],
@@ -104,6 +106,7 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         timestamp: args.timestamp,
         is_force: args.force,
     };
+    let watch = Watch::start(admin, &sets, &args.group, &args.topic).await;
     let responses = changes::reset_offsets(admin, &sets, &header).await;
     let mut offsets = Vec::new();
     for response in &responses.accepted {
@@ -111,6 +114,19 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
         offsets.extend(body.offset_table.iter().map(Offset::of));
     }
     output::show(&offsets, |offsets| render(offsets))?;
+    let read_back = watch.read_back(&responses).await;
+    for finding in &read_back.findings {
+        match finding.outcome {
+            Outcome::Undone => failures.push(finding.to_string()),
+            _ => eprintln!("mqadmin: {finding}"),
+        }
+    }
+    for (set, error) in &read_back.unread {
+        eprintln!(
+            "mqadmin: {set}: the offsets were not read back: {}",
+            told(error)
+        );
+    }
     failures.extend(
         brokers::complete(&responses.failed)
             .err()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raftmq_client::Admin;
 use raftmq_client::admin::changes::{self, Change};
+pub use raftmq_client::admin::{BROADCAST, broadcasts};
 use raftmq_remoting::body::{GroupRetryPolicy, SubscriptionGroupConfig};
 
 use super::config::described;
@@ -13,14 +14,8 @@ use crate::sets::{self, BrokerSet};
 use crate::words::counted;
 use crate::{lag, output};
 
-/// The attribute and the value with which every gRPC consumer of a group gets every message.
-pub const BROADCAST: (&str, &str) = ("delivery.mode", "broadcast");
 /// The attributes of a group.
 const ATTRIBUTES: [&str; 3] = ["priority.factor", BROADCAST.0, "broadcast.expiry"];
-
-pub fn broadcasts(group: &SubscriptionGroupConfig) -> bool {
-    (group.attributes.get(BROADCAST.0)).is_some_and(|mode| mode == BROADCAST.1)
-}
 
 #[derive(clap::Args)]
 pub struct Args {

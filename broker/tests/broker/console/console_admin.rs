@@ -87,10 +87,31 @@ async fn consumers_that_reset_themselves_go_to_the_start_and_not_to_the_end() {
     broker.commit("G", "T", "2").await;
     let mut consumer = Answering::start(&broker.addr(), "c1", NEW, |_| None).await;
     let start = json!({"topic": "T", "to": "start"});
-    change(service, "POST /groups/G/reset", start).await;
+    let done = change(service, "POST /groups/G/reset", start).await;
+    // This consumer never commits the new offset.
+    let warning = &done["warnings"][0];
+    assert_eq!(warning["code"], "resetReturned", "{done}");
+    assert_eq!(warning["args"]["now"], "2");
     let notice = consumer.asked(request::RESET_CONSUMER_CLIENT_OFFSET).await;
     let offsets = String::from_utf8_lossy(&notice.body.to_bytes()).into_owned();
     assert!(offsets.ends_with(":0}}"), "{offsets}");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_in_seconds_is_refused() {
+    let mut broker = TestBroker::start_with(with_console).await;
+    broker.send("T", "one").await;
+    change(broker.service(), "PUT /groups/G", json!({})).await;
+    let reset = json!({"topic": "T", "to": {"time": "1800000000"}});
+    for (what, body) in [
+        ("POST /groups/G/reset", reset),
+        ("GET /messages?topic=T&begin=1800000000", Value::Null),
+        ("GET /messages?topic=T&end=1800000000", Value::Null),
+    ] {
+        let answer = ask(console(broker.service()), what, "", &body).await;
+        assert_eq!(answer.status, 400, "{what}");
+    }
     broker.stop().await;
 }
 

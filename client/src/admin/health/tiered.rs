@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use raftmq_remoting::body::TieredStatus;
 
 use super::{Finding, IT, Level, SetState, StoreState, counted, duration};
+use crate::admin::shell::quoted;
 
 /// A backup is old after this time, or after so many upload intervals if that is longer.
 const OLD_BACKUP_MS: u64 = 60_000;
@@ -319,7 +320,8 @@ fn retention(status: &TieredStatus, set: &str) -> Vec<Finding> {
     }
     for (topic, hours) in &status.ignored_topics {
         let text = format!(
-            "the reserve.time of {topic} is shorter than the default, and not in effect until it is set again: `mqadmin updateTopic -b {set} -t {topic} -a +reserve.time={hours}`"
+            "the reserve.time of {topic} is shorter than the default, and not in effect until it is set again: `mqadmin updateTopic -b {set} -t {} -a +reserve.time={hours}`",
+            quoted(topic)
         );
         all.push(found(Level::Note, &text));
     }
