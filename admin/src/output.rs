@@ -146,8 +146,6 @@ pub fn print_different(lines: impl Iterator<Item = String>) -> anyhow::Result<()
     print(&lines.concat())
 }
 
-pub use crate::lists::read as read_list;
-
 /// JSON in many lines.
 pub fn pretty(found: &impl Serialize) -> String {
     serde_json::to_string_pretty(found).unwrap_or_else(|e| e.to_string())

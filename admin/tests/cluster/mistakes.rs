@@ -48,6 +48,11 @@ async fn input_that_would_be_misread_is_refused() {
             "topic b has unknown fields: atributes, readQueueNum.",
         ),
         (
+            "importMetadata",
+            json!({"topicConfigTable": {"t": {"prem": 4}}, "rocketmqVersion": "V5_3_3"}),
+            "topic t has unknown fields: prem.",
+        ),
+        (
             "updateSubGroupList",
             json!([{"groupName": "g", "groupRetryPolicy": {"exponentialRetryPolicy": {"inital": 1}}}]),
             "group g has unknown fields: groupRetryPolicy.exponentialRetryPolicy.inital.",

@@ -216,7 +216,7 @@ fn group_not_reached(set: &str, cluster: &str, topic: &str) -> Status {
     let mut status = not_reached(set);
     status.message += &format!(
         ". The message group belongs to that set. If it is gone for good, move its message groups to the remaining sets: run \
-         `mqadmin updateTopic -c {cluster} -t {topic} -a +message.type=NORMAL`, then change the type back"
+         `mqadmin updateTopic -c {cluster} -t '{topic}' -a +message.type=NORMAL`, then change the type back"
     );
     status
 }

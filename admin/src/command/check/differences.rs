@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raftmq_client::admin::shell::quoted;
 use raftmq_client::admin::topic_plan;
 use raftmq_client::{Admin, ClientError};
 use raftmq_remoting::body::{ClusterInfo, SubscriptionGroupConfig, TopicConfig};
@@ -148,6 +149,7 @@ fn judge(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
         (groups, "groups", "consumer group", "updateSubGroup", "-g"),
     ] {
         findings.extend(names.first().map(|first| {
+            let first = quoted(first);
             let text = format!(
                 "the sets have different settings for {}. To make one equal: mqadmin {command} -c {cluster} {flag} {first} \
                  with the wanted options",
@@ -205,6 +207,7 @@ fn different_types(cluster: &str, sets: &[Contents]) -> Vec<Finding> {
         let each = sets.iter().zip(&tables);
         let each = each
             .filter_map(|(set, table)| Some(format!("{} has {}", set.name, table.get(*first)?)));
+        let first = quoted(first);
         let text = format!(
             "the sets of {cluster} have different types for {}: for {first}, {}. To correct one: mqadmin {command} {first} -b SET with the \
              wanted options",
@@ -282,7 +285,7 @@ fn missing_groups(set: &Contents, sets: &[Contents]) -> Option<Finding> {
     let all = sets.iter().flat_map(|other| other.groups.keys());
     let missing = all.filter(|name| !set.groups.contains_key(*name));
     let missing = Vec::from_iter(BTreeSet::from_iter(missing.map(String::as_str)));
-    let first = missing.first()?;
+    let first = quoted(missing.first()?);
     let text = format!(
         "{name} lacks {} of other sets. If that is not intended, add one with: mqadmin updateSubGroup -b {name} -g {first}",
         named(&missing, "consumer group"),
@@ -373,6 +376,13 @@ mod tests {
         assert!(missing_topics(&b, &[a.clone(), b.clone()]).is_some());
         b.addrs[0] = "j:1".to_owned();
         assert!(missing_topics(&b, &[a, b.clone()]).is_none());
+    }
+
+    #[test]
+    fn an_advised_command_quotes_a_name() {
+        let sets = [set("a", &["t", "b|id"], None), set("b", &["t"], None)];
+        let advice = missing_topics(&sets[1], &sets).unwrap().text;
+        assert!(advice.contains(" -t 'b|id' "), "{advice}");
     }
 
     /// `hours` is the `tieredStoreFileReservedTime` in its file.

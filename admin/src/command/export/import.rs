@@ -11,8 +11,8 @@ use raftmq_remoting::json_file;
 use serde::Deserialize;
 
 use crate::brokers::{self, Brokers};
-use crate::output;
 use crate::words::counted;
+use crate::{lists, output};
 
 /// Topics or groups of one request. A broker takes at most 4 096 of them, in 4 MiB.
 const AT_ONCE: usize = 500;
@@ -75,7 +75,16 @@ pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
 }
 
 fn read(file: &str) -> anyhow::Result<Metadata> {
-    let metadata: Metadata = json_file::from_slice(&std::fs::read(file)?)?;
+    let written: serde_json::Value = json_file::from_slice(&std::fs::read(file)?)?;
+    let metadata: Metadata = json_file::from_value(written.clone())?;
+    for (name, topic) in &metadata.topic_config_table {
+        let written = &written["topicConfigTable"][name];
+        lists::refuse_unknown_fields(&format!("topic {name}"), written, topic)?;
+    }
+    for (name, group) in &metadata.subscription_group_table {
+        let written = &written["subscriptionGroupTable"][name];
+        lists::refuse_unknown_fields(&format!("group {name}"), written, group)?;
+    }
     ensure!(
         !(metadata.topic_config_table.is_empty() && metadata.subscription_group_table.is_empty()),
         "there is neither a topicConfigTable nor a subscriptionGroupTable"

@@ -4,7 +4,7 @@ use raftmq_client::Admin;
 use raftmq_remoting::body::SubscriptionGroupConfig;
 
 use crate::brokers::{self, Brokers};
-use crate::output;
+use crate::lists;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -18,7 +18,7 @@ pub struct Args {
 /// # Errors
 /// The file is no list of groups. A set refuses or cannot be reached; the others have the groups.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
-    let groups = output::read_list(&args.file, "group", |group: &SubscriptionGroupConfig| {
+    let groups = lists::read(&args.file, "group", |group: &SubscriptionGroupConfig| {
         &group.group_name
     })?;
     let sets = args.brokers.sets(admin).await?;

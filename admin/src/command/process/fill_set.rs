@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftmq_client::Admin;
 use raftmq_client::admin::changes::{consumer_groups, most_common};
 use raftmq_client::admin::removal;
+use raftmq_client::admin::shell::quoted;
 use raftmq_remoting::body::{SetMessageRequestModeRequestBody, TopicConfig};
 use raftmq_remoting::names::{
     SYSTEM_TOPIC_PREFIX, SYSTEM_TOPICS, is_client_group, is_dlq_topic, is_retry_topic,
@@ -309,7 +310,9 @@ fn about_ordered(topics: &[TopicConfig], name: &str, addr: &str) -> String {
 pub fn create_command(place: &str, topic: &TopicConfig) -> String {
     let mut command = format!(
         "mqadmin updateTopic -b {place} -t {} -r {} -w {}",
-        topic.topic_name, topic.read_queue_nums, topic.write_queue_nums
+        quoted(&topic.topic_name),
+        topic.read_queue_nums,
+        topic.write_queue_nums
     );
     if topic.perm != TopicConfig::default().perm {
         command.push_str(&format!(" -p {}", topic.perm));
@@ -320,7 +323,7 @@ pub fn create_command(place: &str, topic: &TopicConfig) -> String {
     let attributes = topic.attributes.iter();
     let attributes: Vec<_> = attributes.map(|(k, v)| format!("+{k}={v}")).collect();
     if !attributes.is_empty() {
-        command.push_str(&format!(" -a {}", attributes.join(",")));
+        command.push_str(&format!(" -a {}", quoted(&attributes.join(","))));
     }
     command
 }

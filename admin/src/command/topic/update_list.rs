@@ -4,7 +4,7 @@ use raftmq_client::Admin;
 use raftmq_remoting::body::TopicConfig;
 
 use crate::brokers::{self, Brokers};
-use crate::output;
+use crate::lists;
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -18,7 +18,7 @@ pub struct Args {
 /// # Errors
 /// The file is no list of topics. A set refuses or cannot be reached; the others have the topics.
 pub async fn run(admin: &Admin, args: &Args) -> anyhow::Result<()> {
-    let topics = output::read_list(&args.file, "topic", |topic: &TopicConfig| &topic.topic_name)?;
+    let topics = lists::read(&args.file, "topic", |topic: &TopicConfig| &topic.topic_name)?;
     let sets = args.brokers.sets(admin).await?;
     let put = async |addr: &str| {
         admin

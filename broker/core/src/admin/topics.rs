@@ -267,7 +267,7 @@ pub fn delete(
             if !topics.contains(origin) && has_retries_in(set, group, topic) {
                 let remark = format!(
                     "{topic} has retries that the group {group} has not finished. To give them up: mqadmin \
-                     skipAccumulatedMessage -g {group} -t {topic}"
+                     skipAccumulatedMessage -g '{group}' -t '{topic}'"
                 );
                 return done(Err(Refusal::new(Reason::IllegalOperation, remark).into()));
             }

@@ -112,7 +112,7 @@ raftmq_server::settings! {
     address_server: String = "rmqAddressServerDomain" | "rocketmq.namesrv.domain", "jmenv.tbsite.net".to_owned();
     /// The last part of the address server's URL. Default `nsaddr`.
     address_server_group: String = "rmqAddressServerSubGroup" | "rocketmq.namesrv.domain.subgroup", "nsaddr".to_owned();
-    /// Whether the broker also registers at the name servers that `--cluster` runs next to the members of its sets, if
+    /// Whether the broker also registers at the name servers that `--cluster` runs next to the members of the cluster's sets, if
     /// `namesrvAddr` does not list them. Default false; `--cluster` enables it.
     register_at_members: bool = "registerAtMemberNameServers", false;
     /// The interval of full registrations at the name servers, in ms. Default 30000, from 10000 to 60000.
@@ -485,7 +485,7 @@ raftmq_server::settings! {
     worker_threads: usize = "serverWorkerThreads", 0, 0..=256;
 
     /// Limits for topics, groups, users and client addresses, such as
-    /// `Topic:Orders=1000/s,5MiB/s;Group:*=10MiB/s;User:shop=200/s`. `*` matches every name without its own quota.
+    /// `Topic:Orders=1000/s,5MiB/s;Group:*=10MiB/s;User:shop=200/s`. `*` matches any text, as in `Topic:pay-*`.
     /// Messages above a quota wait; with `,refuse`, such a send fails with code 2.
     /// `Client:*=100connections,500inFlight` limits open connections and concurrent sends. Default none.
     @live quotas: Quotas = "quotas", Quotas::default();

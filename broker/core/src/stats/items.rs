@@ -1,8 +1,8 @@
 //! Counts of each topic and group in the last minute, hour and day, for VIEW_BROKER_STATS_DATA (315). The names, keys and
 //! windows are those of RocketMQ's `BrokerStatsManager`.
 //!
-//! Each item stores its counts every 10 s, every 10 minutes and every hour. A window is the difference between its first and its
-//! last count. Clients choose the names, so the number of items is bounded. An item is removed with its topic or group, or after
+//! Each item stores its counts every 10 s, every 10 minutes and every hour. A window is the difference between its first count and
+//! the newest. Clients choose the names, so the number of items is bounded. An item is removed with its topic or group, or after
 //! a day without a count, which is the longest window.
 
 use std::collections::VecDeque;
@@ -128,7 +128,8 @@ impl Item {
     fn view(&self, of: impl Fn(&ItemSample) -> u64) -> BrokerStatsData {
         let windows = self.windows.lock();
         let item = |window: &VecDeque<ItemSample>| {
-            let (Some(first), Some(last)) = (window.front(), window.back()) else {
+            // Every window ends at the newest sample. The day's own last sample can be an hour old.
+            let (Some(first), Some(last)) = (window.front(), windows[0].back()) else {
                 return BrokerStatsItem::default();
             };
             let sum = of(last) - of(first);
@@ -447,10 +448,10 @@ mod tests {
         }
         let view = item.view(|l| l.bytes);
         assert_eq!(view.stats_minute.sum, 0, "a minute ago");
-        assert_eq!(view.stats_hour.sum, 300, "not looked at since");
+        assert_eq!(view.stats_hour.sum, 800);
         item.look(60, 1_600_000);
         assert_eq!(item.view(|l| l.bytes).stats_hour.sum, 800);
-        assert_eq!(item.view(|l| l.bytes).stats_day.sum, 300);
+        assert_eq!(item.view(|l| l.bytes).stats_day.sum, 800);
     }
 
     #[test]

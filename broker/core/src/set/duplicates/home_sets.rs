@@ -174,7 +174,7 @@ impl HomeTable {
             topic,
             home_set,
             "sends go to other sets than their home set, because {why}; a repeated send may be stored twice. If that set is \
-             gone for good, run `mqadmin updateTopic -c {} -t {topic} -a +duplicate.window=0`, then set the window again",
+             gone for good, run `mqadmin updateTopic -c {} -t '{topic}' -a +duplicate.window=0`, then set the window again",
             set.config().cluster
         );
     }

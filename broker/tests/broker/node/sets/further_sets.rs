@@ -121,7 +121,7 @@ async fn the_refusal_for_a_set_that_is_gone_names_a_fix_that_works() {
     assert!(!refused.is_empty());
     for why in refused {
         assert!(why.contains("broker set c"), "{why}");
-        assert!(why.contains("-t F -a +message.type=NORMAL"), "{why}");
+        assert!(why.contains("-t 'F' -a +message.type=NORMAL"), "{why}");
     }
 
     for message_type in ["NORMAL", "FIFO"] {
