@@ -220,6 +220,12 @@ pub struct Divergence {
 }
 
 impl Shared {
+    /// Whether the disk has no room for the messages of producers.
+    pub fn is_disk_full(&self) -> bool {
+        self.log_space.is_above_limit.load(Ordering::Relaxed)
+            || self.store.log.progress().no_space()
+    }
+
     /// Slots of [`Self::joins`].
     pub fn join_slots() -> Semaphore {
         Semaphore::new(MAX_JOINS)

@@ -30,7 +30,10 @@ fn store(facts: &ReplicaFacts) -> StoreState {
     StoreState {
         damaged_ranges: Some(facts.damaged_ranges),
         used_percent: disk.map(|disk| disk.used_percent),
-        clean_percent: disk.and_then(|disk| disk.clean_percent).map(f64::from),
+        clean_percent: disk
+            .filter(|disk| disk.deletes_unexpired != Some(false))
+            .and_then(|disk| disk.clean_percent)
+            .map(f64::from),
         is_full: disk.is_some_and(|disk| disk.full),
         // The findings about the forecast are for the whole set.
         full_in_ms: None,

@@ -111,7 +111,7 @@ fn tell_offset(
     door.offsets
         .after_jump
         .note_start((group, topic, h.queue_id));
-    (door.offsets).note_no_offset(call.client, (group, topic, h.queue_id));
+    (door.offsets.lite_starts).note_no_offset(&door.set, call.client, (group, topic, h.queue_id));
     let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
     call.error(response::QUERY_NOT_FOUND, remark)
 }

@@ -226,7 +226,10 @@ fn features_of(file: &SettingsFile) -> impl Iterator<Item = Feature> + use<> {
         (file.has_tls, Feature::Tls),
         (file.ack == AckLevel::Async, Feature::AsyncMaster),
         (file.flush == FlushMode::Async, Feature::AsyncFlush),
-        (file.flush == FlushMode::Sync, Feature::SyncFlush),
+        (
+            file.flush == FlushMode::Sync && file.ack == AckLevel::Async,
+            Feature::SyncFlush,
+        ),
         (file.pops_before_commit, Feature::EarlyPops),
     ];
     features

@@ -152,7 +152,7 @@ pub fn as_leader(shared: &Shared) -> Leader {
     Leader {
         log_start: shared.store.log.start(),
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
-        is_full: crate::log::full_disk::is_full(shared),
+        is_full: shared.is_disk_full(),
         cannot_upload: shared.log_space.cannot_upload.load(Ordering::Relaxed),
         needed_from: needed_from(shared),
         trimmed_to: shared.store.state.trim_to(),

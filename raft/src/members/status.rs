@@ -188,7 +188,7 @@ pub fn own_status(shared: &Shared, raft: &Raft, caller: u64) -> pb::StandingResp
         log_start: Some(log.start()),
         short_of_space: shared.log_space.is_short.load(Ordering::Relaxed),
         lacks_next_segment: log.progress().no_space(),
-        disk_full: crate::log::full_disk::is_full(shared),
+        disk_full: shared.is_disk_full(),
         no_pending_before: shared.log_space.no_pending_before.load(Ordering::Relaxed),
         wanted_log_start: shared.log_space.wanted_start.load(Ordering::Relaxed),
         fetches: log_ranges::fetches(shared),

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::environment::clock;
 use crate::error::ProposeError;
-use crate::log::full_disk::{self, DiskUse};
+use crate::log::full_disk::DiskUse;
 use crate::log::proposal::{Done, ForeignMessages, Proposal, Stored};
 use crate::log::proposer::Proposer;
 use crate::options::AckLevel;
@@ -70,15 +70,32 @@ impl Replica {
     }
 
     fn check_proposal(&self, proposal: &Proposal) -> Result<(), ProposeError> {
-        // Commands are small: their size does not matter.
-        let size = || proposal.messages.iter().map(|m| m.encoded_len()).sum();
-        if !DiskUse::of(proposal).finds_place(&self.shared, size) {
+        if !self.has_place_for(proposal, DiskUse::of(proposal)) {
             return Err(ProposeError::DiskFull);
         }
         if !proposal.messages.is_empty() && self.has_too_few_in_sync_for(proposal) {
             return Err(ProposeError::NotEnoughInSync);
         }
         Ok(())
+    }
+
+    /// The bytes that are left for entries. `None`: the log can get another segment, here and on a majority.
+    fn place_left(&self) -> Option<u64> {
+        let (log, space) = (&self.shared.store.log, &self.shared.log_space);
+        if space.followers_lack_segment.load(Ordering::Relaxed) {
+            // The segments are the same on all replicas, but this one may have the next already.
+            let rest = log.segment_size() - log.end() % log.segment_size();
+            return Some(rest.min(log.place_left()));
+        }
+        log.progress().no_space().then(|| log.place_left())
+    }
+
+    fn has_place_for(&self, proposal: &Proposal, purpose: DiskUse) -> bool {
+        self.place_left().is_none_or(|left| {
+            // Commands are small: their size does not matter.
+            let size = proposal.messages.iter().map(|m| m.encoded_len()).sum();
+            purpose.finds_place(left, self.shared.store.log.segment_size(), size)
+        })
     }
 
     /// Whether messages with the acknowledgement level of this proposal are refused because of `minInSyncReplicas`.
@@ -112,8 +129,7 @@ impl Replica {
         proposal: Proposal,
         done: impl FnOnce(Result<Stored, ProposeError>) + Send + 'static,
     ) {
-        let size = || proposal.messages.iter().map(|m| m.encoded_len()).sum();
-        if !DiskUse::MovesMessages.finds_place(&self.shared, size) {
+        if !self.has_place_for(&proposal, DiskUse::MovesMessages) {
             return done(Err(ProposeError::DiskFull));
         }
         self.shared.proposer.propose(proposal, Box::new(done));
@@ -185,12 +201,12 @@ impl Replica {
     /// Whether this replica's disk has no room for the messages of producers. The caller refuses those: [`Replica::propose`]
     /// takes messages while the log has a place for them, so that consumers can go on.
     pub fn is_full(&self) -> bool {
-        full_disk::is_full(&self.shared)
+        self.shared.is_disk_full()
     }
 
     /// Whether the log cannot get another segment, so that every message may be refused.
     pub fn lacks_next_segment(&self) -> bool {
-        full_disk::place_left(&self.shared).is_some()
+        self.place_left().is_some()
     }
 
     /// Notes whether this leader needs a voter that has no room for the next segment.

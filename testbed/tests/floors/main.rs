@@ -143,7 +143,7 @@ const HOUSES: &[House] = &[
             "brokers progress",
             "java_text table",
             "output",
-            "elsewhere lag password sets spelling status_line times words",
+            "elsewhere lag lists password sets spelling status_line times words",
         ],
     ),
     (

@@ -11,7 +11,7 @@ use raftmq_server::account::Account;
 use raftmq_store::Command;
 
 use super::directory::{Directory, USERS, UserRow};
-use super::leader_users::StoredUsers;
+use super::leader_users::{Inherited, StoredUsers};
 use super::passwords::PasswordKeys;
 use super::users::{MAX_USERS, put, sealed};
 use super::{Access, Siblings};
@@ -27,13 +27,6 @@ const SIBLING_POLL: Duration = Duration::from_millis(20);
 fn super_users(directory: &Directory) -> impl Iterator<Item = String> {
     let supers = directory.users.values().filter(|user| user.is_super);
     supers.map(|user| user.name.to_string())
-}
-
-/// What a new set takes over from an older one, because the settings may be outdated.
-pub(super) struct Inherited {
-    used_names: BTreeSet<String>,
-    /// Each with its password, and whether it is enabled.
-    super_users: Vec<(String, String, bool)>,
 }
 
 impl Access {

@@ -28,6 +28,13 @@ impl StoredUsers {
     }
 }
 
+/// What a new set takes over from an older one, because the settings may be outdated.
+pub(super) struct Inherited {
+    pub used_names: BTreeSet<String>,
+    /// Each with its password, and whether it is enabled.
+    pub super_users: Vec<(String, String, bool)>,
+}
+
 pub(super) struct LeaderUsers {
     position: u64,
     /// It has no policies. The replica that serves a request applies those that are as old as its messages.

@@ -7,8 +7,8 @@ use raftmq_remoting::body::{AccessExplained, AclInfo, UserInfo};
 use raftmq_remoting::json;
 use raftmq_store::Command;
 
-use super::configured::Inherited;
 use super::directory::{Directory, POLICIES, USERS, User, UserRow};
+use super::leader_users::Inherited;
 use super::passwords::{PasswordKeys, StoredPassword};
 use super::policy::{Action, Policies, Resource, ResourcePattern};
 use super::{Access, Requester, refuse};

@@ -61,8 +61,10 @@ answers! {
         total: Big,
         free: Big,
         used_percent: f64,
-        /// From this use on, messages are deleted before they expire; null: never.
+        /// From this use on, it is low on space; null: an older replica does not report it.
         clean_percent: Option<u32>,
+        /// Messages are then deleted before they expire; null: an older replica does not report it.
+        deletes_unexpired: Option<bool>,
         /// Messages are refused until there is room.
         full: bool,
         /// How fast it fills; null: it does not.
@@ -207,7 +209,8 @@ fn disk(set: &BrokerSet) -> Known<DiskSpace> {
         total: space.total.into(),
         free: space.available.into(),
         used_percent: (used_percent(space) * 10.0).round() / 10.0,
-        clean_percent: config.clean_forcibly.then_some(config.disk_clean_forcibly),
+        clean_percent: Some(config.disk_clean_forcibly),
+        deletes_unexpired: Some(config.clean_forcibly),
         full: set.replica.is_full(),
         bytes_per_day: Known::or(growth.map(|_| grows.map(Big)), early),
         full_in: Known::or(

@@ -408,7 +408,7 @@ fn storage_keys_are_rocketmqs() {
             config.disk_warning,
             config.clean_forcibly
         ),
-        (75, 85, 95, true)
+        (75, 85, 95, false)
     );
     assert_eq!((config.max_query, config.default_query), (64, 32));
     assert_eq!(config.scrub_rate, 8 << 20);

@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 
 use ahash::HashMap;
 use parking_lot::Mutex;
-use raftmq_remoting::ByteStr;
 use raftmq_remoting::body::{ConsumeType, MessageModel};
 
-use super::offsets::Offsets;
+use crate::clients::Clients;
+use crate::set::BrokerSet;
 
 /// Queries that wait for their pull. Tools query and never pull, so a full table is emptied.
 const MAX_QUERIES: usize = 100_000;
@@ -21,40 +21,38 @@ type Query = (SocketAddr, String, String, i32);
 
 /// The consumers that have learned that their group has no offset, and have not pulled since. Each has the term of its query.
 #[derive(Default)]
-pub(super) struct LiteStarts(Mutex<HashMap<Query, u64>>);
+pub struct LiteStarts(Mutex<HashMap<Query, u64>>);
 
-impl Offsets {
+impl LiteStarts {
     /// Notes that a consumer now chooses its first offset by itself.
-    pub fn note_no_offset(&self, consumer: SocketAddr, (group, topic, id): (&str, &str, i32)) {
-        let mut queries = self.lite_starts.0.lock();
+    pub fn note_no_offset(
+        &self,
+        set: &BrokerSet,
+        consumer: SocketAddr,
+        (group, topic, id): (&str, &str, i32),
+    ) {
+        let mut queries = self.0.lock();
         if queries.len() >= MAX_QUERIES {
             queries.clear();
         }
         let query = (consumer, group.to_owned(), topic.to_owned(), id);
-        queries.insert(query, self.set().replica.role().term);
+        queries.insert(query, set.replica.role().term);
     }
 
-    /// Takes a lite pull at the leader for a queue without an offset. Stores its offset, if that is the start of a subscriber.
-    pub fn store_lite_start(
+    /// Takes a lite pull for a queue without an offset. Returns whether its offset is the start of a subscriber.
+    pub(super) fn is_start(
         &self,
+        (set, clients): (&BrokerSet, &Clients),
         consumer: SocketAddr,
-        (group, topic, id): (&ByteStr, &ByteStr, i32),
+        (group, topic, id): (&str, &str, i32),
         offset: i64,
-    ) {
-        let (set, clients) = (self.set(), self.clients());
-        let query = (consumer, group.to_string(), topic.to_string(), id);
-        // In a later term, another leader may have served the first pull.
-        if self.lite_starts.0.lock().remove(&query) != Some(set.replica.role().term) {
-            return;
-        }
-        let subscribes = clients.consumes_as(group)
-            == Some((MessageModel::Clustering, ConsumeType::Actively))
-            && clients.subscription(group, topic).is_some();
+    ) -> bool {
+        let query = (consumer, group.to_owned(), topic.to_owned(), id);
         let (first, end) = set.queue_range(topic, id);
-        // After a jump the leader may send this pull back, and a group without an offset starts at the jump.
-        let is_before_jump = self.after_jump.needs_leader((group, topic, id));
-        if subscribes && (first..=end).contains(&offset) && !is_before_jump {
-            self.commit_soon(group, topic, id, offset);
-        }
+        // In a later term, another leader may have served the first pull.
+        self.0.lock().remove(&query) == Some(set.replica.role().term)
+            && clients.consumes_as(group) == Some((MessageModel::Clustering, ConsumeType::Actively))
+            && clients.subscription(group, topic).is_some()
+            && (first..=end).contains(&offset)
     }
 }

@@ -64,7 +64,7 @@ pub struct Offsets {
     /// Commits that this replica took as a slave without its master.
     pub of_slave: Arc<SlaveOffsets>,
     pub after_jump: AfterJump,
-    pub(super) lite_starts: LiteStarts,
+    pub lite_starts: LiteStarts,
     /// Commits that are not proposed yet.
     pending: Mutex<PendingCommits>,
     /// Proposals of commits that are not applied yet.
@@ -177,6 +177,24 @@ impl Offsets {
         self.set.state().reset(group, topic, queue_id).is_some()
             || self.set.is_foreign_offset(topic, queue_id, offset)
             || self.set.replica.is_jump_pending()
+    }
+
+    /// Takes a lite pull at the leader for a queue without an offset. Stores its offset, if that is the start of a subscriber.
+    pub fn store_lite_start(
+        &self,
+        consumer: std::net::SocketAddr,
+        (group, topic, id): (&ByteStr, &ByteStr, i32),
+        offset: i64,
+    ) {
+        let queue = (group.as_str(), topic.as_str(), id);
+        // After a jump the leader may send this pull back, and a group without an offset starts at the jump.
+        if self
+            .lite_starts
+            .is_start((&self.set, &self.clients), consumer, queue, offset)
+            && !self.after_jump.needs_leader(queue)
+        {
+            self.commit_soon(group, topic, id, offset);
+        }
     }
 
     /// Takes a commit without an answer.

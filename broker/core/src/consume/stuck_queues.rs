@@ -30,8 +30,6 @@ const MAX_REPORTED: usize = 20;
 
 /// It holds the group, the topic, the queue and the offset.
 type Position = (String, String, i32, i64);
-/// The messages at which groups wait for a member, each with a description of its filter.
-pub(crate) type AwaitedMessages = HashMap<Position, String>;
 
 /// Returns the offset of the first message that the group has not finished. `start` counts if it has committed nothing.
 fn unfinished(

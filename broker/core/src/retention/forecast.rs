@@ -3,22 +3,14 @@
 //! The rates come from the times of the logs' segments. So they are known right after a start, and the steps in which segments are
 //! preallocated and deleted do not show in them. Other files on the disk count with their present size.
 
-use std::sync::Arc;
-
 use raftmq_raft::Space;
-use raftmq_remoting::body::DiskForecast;
-use tokio::sync::watch;
 
-use super::Retention;
-use super::cleaner::Round;
-use super::policy::{LogOnDisk, RetentionPolicy};
-use super::situation;
-use crate::clients::Clients;
+use super::policy::LogOnDisk;
 use crate::config::Config;
 use crate::set::write::disk::{NEARLY_LOW, low_percent, used_percent};
-use crate::set::{BrokerSet, blocking, settings};
+use crate::set::{BrokerSet, settings};
 
-const HOUR_MS: i64 = 3_600_000;
+pub const HOUR_MS: i64 = 3_600_000;
 /// A rate is the average of at least this time, if the log is that old.
 const RATE_MS: i64 = 6 * HOUR_MS;
 /// A shorter time gives no rate.
@@ -27,14 +19,12 @@ const LEAST_RATE_MS: i64 = 600_000;
 const HORIZON_MS: i64 = 365 * 24 * HOUR_MS;
 /// It names a retention for a disk that is full within this time, or short of space.
 const SOON_MS: i64 = 3 * 24 * HOUR_MS;
-/// It names so many groups.
-const MAX_GROUPS: usize = 10;
 
 /// The forecast for all logs of a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Forecast {
-    full_in_ms: Option<i64>,
-    fitting_hours: Option<u32>,
+    pub full_in_ms: Option<i64>,
+    pub fitting_hours: Option<u32>,
 }
 
 /// One of the logs on a disk. Sizes are in bytes.
@@ -109,7 +99,7 @@ impl GrowingLog {
         let old = kept.map(|(_, size)| size).sum::<u64>() + self.newest;
         match is_kept(0) {
             true => old as f64 + self.bytes_per_ms * ms as f64,
-            false => self.segment.min(old) as f64 + self.bytes_per_ms * reserved_ms as f64,
+            false => self.newest as f64 + self.bytes_per_ms * reserved_ms as f64,
         }
     }
 
@@ -158,50 +148,6 @@ pub fn of_disk(logs: &[GrowingLog], space: Space, config: &Config) -> Forecast {
     }
 }
 
-/// Completes the forecast of each round for this set, and shows it to operators; for the life of the set.
-pub async fn publish(
-    retention: &Arc<Retention>,
-    clients: &Arc<Clients>,
-    mut rounds: watch::Receiver<Round>,
-) {
-    while rounds.changed().await.is_ok() {
-        let round = *rounds.borrow_and_update();
-        let forecast = if retention.set.config().clean_forcibly {
-            None
-        } else {
-            let (retention, clients) = (retention.clone(), clients.clone());
-            blocking(move || for_set(&retention, &clients, round)).await
-        };
-        retention.set.disk.set_forecast(forecast);
-    }
-}
-
-fn for_set(retention: &Retention, clients: &Clients, round: Round) -> DiskForecast {
-    let (set, config) = (&retention.set, retention.set.config());
-    let kept_hours = settings::stored_reserved_hours(set)
-        .unwrap_or(0)
-        .max(config.file_reserved_hours);
-    let helps = |hours: &u32| *hours < kept_hours && set.tiered.store.is_none();
-    let mut forecast = DiskForecast::default();
-    forecast.is_low = round.used >= low_percent(&config);
-    forecast.full_in_ms = round.forecast.full_in_ms;
-    forecast.fitting_hours = round.forecast.fitting_hours.filter(helps);
-    let Some(hours) = forecast.fitting_hours else {
-        return forecast;
-    };
-    let policy = RetentionPolicy {
-        reserved_ms: i64::from(hours) * HOUR_MS,
-        ..RetentionPolicy::of(&config)
-    };
-    let start = policy.expired_before(&situation(set, &set.replica.boundaries(), round.used));
-    if start > 0 {
-        let groups = retention.groups_before(clients, start);
-        forecast.more_groups = groups.len().saturating_sub(MAX_GROUPS);
-        forecast.losing_groups = groups.into_iter().take(MAX_GROUPS).collect();
-    }
-    forecast
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -237,8 +183,8 @@ mod tests {
     #[test]
     fn a_disk_fills_only_if_expiry_comes_too_late() {
         assert_eq!(hours(&[log(10, 72)]), (None, None), "it levels off at 82 %");
-        assert_eq!(hours(&[log(70, 100)]), (Some(15), Some(69)));
-        assert_eq!(hours(&[log(35, 72), log(35, 72)]), (Some(7), Some(34)));
+        assert_eq!(hours(&[log(70, 100)]), (Some(15), Some(70)));
+        assert_eq!(hours(&[log(35, 72), log(35, 72)]), (Some(7), Some(35)));
         assert_eq!(
             hours(&[log(30, 72), log(10, 10)]).0,
             None,

@@ -20,6 +20,7 @@
 //! ([`hand_over`]). The replica waits until the leader has copied the delayed and half messages of that part ([`pending`]). So
 //! replicas may differ in where their logs begin, and in nothing else. With room the replica gets that part back ([`fetch`]).
 
+mod advice;
 mod cleaner;
 mod failing_bucket;
 mod fetch;
@@ -99,7 +100,7 @@ pub async fn run(retention: Arc<Retention>, cleaners: Arc<Cleaners>, clients: Ar
     let (sender, rounds) = watch::channel(Round::default());
     tokio::join!(
         cleaners.run(retention.set.clone(), sender),
-        forecast::publish(&retention, &clients, rounds.clone()),
+        advice::publish(&retention, &clients, rounds.clone()),
         clean(&retention, rounds),
         full_followers::run(&retention.set),
         pending::run(&retention),

@@ -90,6 +90,9 @@ pub struct StateChanges {
 /// Lists the sets that run in a process.
 type SiblingList = Box<dyn Fn() -> Vec<Arc<BrokerSet>> + Send + Sync>;
 
+/// The messages at which groups wait for a member, by group, topic, queue and offset. Each has a description of the member's filter.
+pub(crate) type AwaitedMessages = std::collections::HashMap<(String, String, i32, i64), String>;
+
 /// See the module's text.
 pub struct BrokerSet {
     pub place: Place,
@@ -125,7 +128,7 @@ pub struct BrokerSet {
     /// The leader's last scan found these, each with the group's offset.
     pub(crate) stuck_queues: Mutex<Vec<(i64, raftmq_remoting::body::StuckQueue)>>,
     /// The messages at which popping groups wait for a member, each with its filter. The upkeep of pops finds them.
-    pub(crate) awaited_messages: Mutex<crate::consume::stuck_queues::AwaitedMessages>,
+    pub(crate) awaited_messages: Mutex<AwaitedMessages>,
     pub status: StatusCache,
     pub stats: Stats,
     pub elections: Elections,

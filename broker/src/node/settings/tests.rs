@@ -316,7 +316,7 @@ fn the_files_of_a_ready_made_cluster_belong_together() {
 fn what_is_printed_is_a_file_with_the_same_settings() {
     let dir = TempDir::new().unwrap();
     let text =
-        "brokerNames=a;b\nstorePathRootDir=DIR\nb.flushDiskType=SYNC_FLUSH\nfileReservedTime=5\n";
+        "brokerNames=a;b\nstorePathRootDir=DIR\nb.flushDiskType=ASYNC_FLUSH\nfileReservedTime=5\n";
     let (settings, _) = read_in(&dir, &[text], &[]).unwrap();
     let printed: String = settings
         .entries()
@@ -325,7 +325,7 @@ fn what_is_printed_is_a_file_with_the_same_settings() {
         .collect();
     assert!(
         printed.contains("\nfileReservedTime=5\n")
-            && printed.contains("\nb.flushDiskType=SYNC_FLUSH\n"),
+            && printed.contains("\nb.flushDiskType=ASYNC_FLUSH\n"),
         "{printed}"
     );
     let (again, notes) = read_in(&dir, &[&printed], &[]).unwrap();

@@ -12,8 +12,6 @@ use ahash::RandomState;
 use raftmq_remoting::ByteStr;
 use raftmq_store::pops::{InFlight, Pop, PopId, bit};
 
-use super::skipped::Skip;
-
 /// Rounds of one group and topic whose outcome is not known yet. Further consumers wait, and then share one round.
 const MAX_ROUNDS: usize = 32;
 
@@ -28,6 +26,13 @@ pub struct Progress {
     pub offset: Option<i64>,
     /// Messages in flight.
     pub in_flight: usize,
+}
+
+/// A pop that moves its group's offset to `next`, over messages that only a departed filter wants.
+pub(super) struct Skip {
+    pub id: PopId,
+    pub next: i64,
+    pub messages: i64,
 }
 
 /// A round in the table.

@@ -6,11 +6,10 @@
 use std::time::Duration;
 
 use raftmq_remoting::body::{ConsumerLoss, UnconsumedReport};
-use raftmq_store::pops::PopId;
 use serde::{Deserialize, Serialize};
 
 use super::Pops;
-use super::proposed::GroupTopic;
+use super::proposed::{GroupTopic, Skip};
 use crate::set::losses::Losses;
 
 /// One call logs so many groups.
@@ -20,13 +19,6 @@ const MAX_LOGGED: usize = 20;
 pub(super) struct SkippedMessages {
     of_departed_filters: Losses,
     of_expired_members: Losses,
-}
-
-/// A pop that moves its group's offset to `next`, over messages that only a departed filter wants.
-pub(super) struct Skip {
-    pub id: PopId,
-    pub next: i64,
-    pub messages: i64,
 }
 
 /// The response to the question `unconsumed`. Older tools read only `deletions`.

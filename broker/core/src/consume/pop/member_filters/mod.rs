@@ -28,11 +28,10 @@ use super::proposed::GroupTopic;
 use super::request::PopPurpose;
 use super::waiting::WaitingPop;
 use crate::consume::account::Account;
-use crate::consume::stuck_queues::AwaitedMessages;
 use crate::filter::{Expression, MessageFilter};
-use crate::set::BrokerSet;
 use crate::set::group_starts::pair_key;
 use crate::set::per_term::PerTerm;
+use crate::set::{AwaitedMessages, BrokerSet};
 use group::{Group, MAX_IN_GROUP, Wait, is_recent, overflow_mark};
 
 /// A waiting pop is in a round every few seconds.
