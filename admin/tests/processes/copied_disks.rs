@@ -3,7 +3,8 @@
 use super::*;
 
 const SINGLE: &str = "brokerName=broker-a";
-const SHORT_DISK: &str = "diskSpaceCleanForciblyRatio=1 cleanResourceInterval=100";
+const SHORT_DISK: &str =
+    "cleanFileForciblyEnable=true diskSpaceCleanForciblyRatio=1 cleanResourceInterval=100";
 const RIVAL: &str = "another set with the same cluster id has written there";
 
 impl Hosts {

@@ -517,7 +517,7 @@ async fn a_disk_that_is_low_on_space_keeps_what_a_paused_set_has_not_uploaded() 
     hosts.until_backed_up("first").await;
     hosts.kill_all();
     hosts.copy("single", "copy");
-    let short = "brokerName=broker-a diskSpaceCleanForciblyRatio=1 cleanResourceInterval=100";
+    let short = "brokerName=broker-a cleanFileForciblyEnable=true diskSpaceCleanForciblyRatio=1 cleanResourceInterval=100";
     hosts.start("copy", 21, short);
     hosts.send("paused").await;
     let client = raftmq_remoting::client::RemotingClient::new(Default::default(), None);
