@@ -94,7 +94,11 @@ impl Replica {
         self.place_left().is_none_or(|left| {
             // Commands are small: their size does not matter.
             let size = proposal.messages.iter().map(|m| m.encoded_len()).sum();
-            purpose.finds_place(left, self.shared.store.log.segment_size(), size)
+            let log = &self.shared.store.log;
+            // The first two segments of a log may not have all their disk blocks. A message would wait for them, and stop the log.
+            let is_allocated = log.end().saturating_sub(log.start()) >= 2 * log.segment_size();
+            (is_allocated || purpose != DiskUse::Messages)
+                && purpose.finds_place(left, log.segment_size(), size)
         })
     }
 

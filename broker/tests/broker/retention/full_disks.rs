@@ -82,7 +82,7 @@ async fn the_last_segment_of_followers_keeps_a_place_for_offsets_and_settings() 
     })
     .await;
     let (client, set) = (cluster.client(leader), cluster.set(leader));
-    client.send("T", "first").await;
+    fill(&client).await;
     group_at(&client, "G", 0).await;
     client.put_topic("%RETRY%G", &[]).await;
     announce(&client).await;
