@@ -145,7 +145,7 @@ impl Entrance {
         let _ = self.relayed.set(adopter);
     }
 
-    /// Says, once, who responds to the remoting clients that `protectedMode` refuses.
+    /// Sets the handler for the remoting clients that `protectedMode` refuses. Later calls have no effect.
     pub fn refuse_with(&self, adopter: Adopter) {
         let _ = self.refused.set(adopter);
     }

@@ -122,7 +122,7 @@ fn put_all(door: &Arc<Door>, call: Call, all: Vec<(TopicConfig, TopicAttributes)
     }));
 }
 
-/// What the other sets know of topics that come to this one, as far as they respond in time.
+/// Queries the other sets about the topics that this one is about to get. Late responses are left out.
 async fn query_other_sets(
     door: &Door,
     topics: Vec<TopicConfig>,

@@ -23,7 +23,7 @@ use crate::error::ClientError;
 /// How long consumers are watched after a reset. Clients commit every 5 s.
 pub const WATCH_TIME: Duration = Duration::from_secs(6);
 
-/// What became of a new offset that the group does not have.
+/// The outcome of a reset in a queue whose offset differs from the new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {

@@ -25,7 +25,7 @@ pub struct StuckQueue {
     pub seconds: u64,
 }
 
-/// What becomes of a replica's disk if the sets on it go on writing at their present rates.
+/// The forecast for a replica's disk, at the present write rates of the sets on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[non_exhaustive]

@@ -28,7 +28,7 @@ impl StoredUsers {
     }
 }
 
-/// What a new set takes over from an older one, because the settings may be outdated.
+/// The super users and used names that a new set copies from an older one, because the settings may be outdated.
 pub(super) struct Inherited {
     pub used_names: BTreeSet<String>,
     /// Each with its password, and whether it is enabled.

@@ -117,7 +117,7 @@ impl TopicGroups {
     }
 }
 
-/// What a set needs to know of the others before it gets a topic.
+/// The groups and sets that already use a topic. A set queries them before it gets that topic.
 #[derive(Default)]
 pub struct TopicElsewhere {
     /// The groups that have offsets of the topic in the sets of other processes.

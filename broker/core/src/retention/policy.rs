@@ -6,7 +6,7 @@
 //!   `diskMaxUsedSpaceRatio`, or on demand. While all disks have room, only messages that every replica has are deleted, or a
 //!   replica that is behind would have to start over.
 //! - [`make_room`]: what the replicas on a nearly full disk give up.
-//! - [`start_by_majority`]: what the whole set gives up, because a majority of its voters cannot keep it and has
+//! - [`start_by_majority`]: the whole set deletes a part of the log that a majority of its voters cannot keep, if these have
 //!   `cleanFileForciblyEnable`.
 //!
 //! With a tiered store, "expired" here means that a message has had its time on the local disk and is in the bucket.

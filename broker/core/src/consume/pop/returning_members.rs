@@ -1,4 +1,4 @@
-//! What a broadcasting member has missed when it returns after its position has expired ([`super::members`]).
+//! Counts the messages that a broadcasting member has missed when it returns after its position has expired ([`super::members`]).
 //!
 //! The log has only the time of the expiry. The leader that removed the member remembers its position. Any other leader
 //! counts the messages since the member has left, without the backlog that it had then.
